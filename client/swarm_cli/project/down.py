@@ -86,7 +86,7 @@ def down(session: Session, options: argparse.Namespace, output: Output) -> None:
     with contextlib.suppress(ApiError):  # a removal needs no check, only its warnings
         plan.findings += [it for it in ask_cluster(stack.client, plan, prefix_service) if not it.stops]
     losses += [it for it in plan.findings if it.kind is LOST_GRANT]
-    output.warn(map(str, [*plan.warnings, *plan.findings, *losses]))
+    output.warn(map(str, [*plan.findings, *losses]))
     if options.dry_run:
         output.line("Nothing was changed.")
         return

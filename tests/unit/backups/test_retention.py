@@ -12,7 +12,7 @@ from swarm_agent.manager.control import levels
 from swarm_agent.model.backup.backups import BackupCause, BackupState, Snapshot
 from swarm_agent.model.times import rfc3339
 from swarm_client.api.errors import ClientError
-from swarm_client.deploy.data.backup_plans import warn_of_lower_keep
+from swarm_client.deploy.data.backup_plans import check_backup_labels
 from swarm_client.rules.keep_rules import read_keep
 from tests.unit.backups.bench import HOUR, MINUTE
 from tests.unit.backups.played_hosts import new_cluster
@@ -196,7 +196,7 @@ def test_the_plan_of_a_deployment_names_a_lower_keep(before, after, warns):
             "Labels": {"swarm.backup.repository": "cluster"} | ({"swarm.backup.keep": keep} if keep else {}),
         }
 
-    warnings = warn_of_lower_keep(make_spec(before), make_spec(after), 6)
+    warnings = [str(it) for it in check_backup_labels(make_spec(before), make_spec(after), 6)]
     assert ["after 7 days" in text for text in warnings] == [True] * warns
 
 

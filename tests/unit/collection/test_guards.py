@@ -131,6 +131,12 @@ HARMFUL = {
         ["local:compose.override.yaml"],
     ),
 }
+WARNED = {
+    "an open database": ({"db ports": ["5432:5432"]}, "open:shop_db:5432"),
+    "a service that has left the files": ({"db": GONE}, "not-applied:shop_db"),
+    "new labels of a volume": ({"/ volumes data": {"labels": {"a": "b"}}}, "not-applied:shop_data"),
+    "a folder beside the project": ({"db volumes": ["data:/data", "../uploads:/uploads"]}, "unshared:../uploads"),
+}
 
 
 def write_files(folder, files):
@@ -196,6 +202,15 @@ async def test_a_harmful_change_stops_until_each_subject_is_allowed(shop, team, 
     allowed = (await shop.history("Allowed"))[-1]
     assert sorted(allowed) == stops and "hunter" not in str([allowed, done])
     assert not (await report(shop, "deploy"))["Changed"]
+
+
+@pytest.mark.parametrize("name", WARNED)
+async def test_a_warning_about_the_plan_has_a_kind_and_a_subject(shop, team, usual, name):
+    edits, words = WARNED[name]
+    change_project(team, "admin", edits)
+    document = await report(shop, "deploy --dry-run")
+    [finding] = [it for it in document["Findings"] if f"{it['Kind']}:{it['Subject']}" == words]
+    assert finding["Severity"] == "warning" and sum(finding["Fact"] in text for text in document["Warnings"]) == 1
 
 
 async def test_a_released_flag_allows_its_kinds_and_names_each_subject(shop, team, usual):

@@ -1,7 +1,5 @@
 """Which folders without a named volume a deployment keeps, and which pruned services end first."""
 
-import re
-
 import pytest
 
 from swarm_agent.model.volume.volume_labels import NAME
@@ -26,7 +24,7 @@ def chosen(service, declared=("/db",), current=None, level=4):
     _, keeping, warnings = add_kept_folders(
         [User.from_service("a", "s_a", params, found["steps"]["a"])], folders, owners, level
     )
-    return keeping.get("a"), " ".join(warnings)
+    return keeping.get("a"), " ".join(map(str, warnings))
 
 
 @pytest.mark.parametrize(
@@ -99,7 +97,7 @@ def test_volumes_that_no_task_will_use_are_named():
     users |= {"s_off.1.db": [], "s_b.1.db": ["s_importer"], "t_a.1.db": [], "s_data": [], "s_a.1.named": ["s_a"]}
     volumes = [{"Name": name, "Services": services} for name, services in users.items()]
     warnings = warn_of_unused_volumes("s", volumes, {"s_a.1.db", "s_a.1.named"}, [chosen({})[0]], {"s_off"})
-    assert [re.match(r"volume (\S+)", it)[1] for it in warnings] == ["s_a.2.db", "s_a.1.old", "s_gone.1.db"]
+    assert [it.subject for it in warnings] == ["s_a.2.db", "s_a.1.old", "s_gone.1.db"]
 
 
 def spec(mount=None, port=None, **labels):

@@ -82,7 +82,7 @@ def test_the_default(services, labels, pinned):
 )
 def test_a_group_that_may_not_fit_on_one_host_is_left_as_it_is(other, reason):
     decision = decided({}, a=using("data"), b=other)
-    assert (decision.labels, decision.pinned) == ({}, {"a": ""}) and reason in decision.warnings[0]
+    assert (decision.labels, decision.pinned) == ({}, {"a": ""}) and reason in decision.warnings[0].fact
 
 
 def test_a_service_that_is_scaled_later_follows_its_managed_volume():

@@ -16,6 +16,11 @@ LOW_LEVEL = Kind("level", Severity.ERROR, "the label or folder", "The change nee
 NO_DATA = Kind("no-data", Severity.ERROR, "the volume or service", "Data is gone, unreachable or on several hosts.")
 NO_IMAGE = Kind("no-image", Severity.ERROR, "the image", "No suitable host can get or run an image.")
 TWO_WRITERS = Kind("two-writers", Severity.ERROR, "the volume or path", "Two tasks would write to the same data.")
+DEPENDENCY = Kind("dependency", Severity.WARNING, "the service", "It depends on a service that stops or goes.")
+NOT_APPLIED = Kind("not-applied", Severity.WARNING, "the object", "An existing object stays as it is.")
+UNCERTAIN_IMAGE = Kind("uncertain-image", Severity.WARNING, "the image", "It may be another build than you mean.")
+UNMOUNTED = Kind("unmounted", Severity.WARNING, "the volume or path", "Data stays, but tasks no longer see it.")
+UNSHARED = Kind("unshared", Severity.WARNING, "the service or path", "One machine would share what tasks do not.")
 
 
 @dataclass(frozen=True)
@@ -133,13 +138,21 @@ class Plan:
     kept_folders: list[Json] = field(default_factory=list)
     unread: list[str] = field(default_factory=list)  # services whose image no host has
     notes: list[str] = field(default_factory=list)
-    warnings: list[str] = field(default_factory=list)
     findings: list[Finding] = field(default_factory=list)
     confidential: dict[str, str] = field(default_factory=dict, repr=False)  # stored values to keep out of quoted logs
 
     def list_notes(self) -> list[str]:
         """Return the planners' notes and the checks' notes."""
         return [*self.notes, *(str(it) for it in self.findings if it.severity is Severity.NOTE)]
+
+    def warn(self, kind: Kind, subject: str, fact: str) -> None:
+        """Add a finding that stops nothing."""
+        self.findings.append(Finding(kind, subject, fact).to_warning())
+
+    @property
+    def warnings(self) -> list[str]:
+        """Return the texts of the warnings, and of the allowed findings."""
+        return list(dict.fromkeys(str(it) for it in self.findings if it.is_allowed or it.severity is Severity.WARNING))
 
     @property
     def errors(self) -> list[Finding]:

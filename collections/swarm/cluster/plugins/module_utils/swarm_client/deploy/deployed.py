@@ -14,7 +14,7 @@ from ..resources.patch import labels_of
 from ..resources.service import force
 from ..resources.stack import KINDS
 from . import progress
-from .changes import DeclareService, Plan, Remove
+from .changes import DEPENDENCY, DeclareService, Plan, Remove
 from .data import folder_reading
 from .desired import RUN_OF, RUN_STACK, STARTED
 from .plan.objects import is_backup_password
@@ -124,7 +124,8 @@ def plan_down(state: State, named: list[Json]) -> Plan:
     gone = set(map(state.to_short_name, chosen))
     for short, spec in collect_specs(state).items():
         for other in (it for it in parse_dependencies(spec) if it in gone and short not in gone):
-            plan.warnings.append(f"{short} depends on {other}, so its new tasks may wait until {other} is back")
+            fact = f"{short} depends on {other}, so its new tasks may wait until {other} is back"
+            plan.warn(DEPENDENCY, short, fact)
     for kind, items in () if named else (*state.blobs.items(), ("network", state.networks)):
         for name, item in ((name, item) for name, item in items.items() if state.is_own(item)):
             if (

@@ -11,7 +11,7 @@ from ..api.client import Client
 from ..api.errors import ClientError
 from ..resources import history
 from ..resources.service import Services
-from ..rules.findings import Consent, Finding, Severity, describe_refusal
+from ..rules.findings import Consent, Finding, describe_refusal
 from ..rules.grants import ACCESS
 from .changes import NO_IMAGE, Plan
 from .checking import advise_one_grant, ask_cluster, find_hidden_externals
@@ -64,7 +64,6 @@ def check_plan(review: Review, consent: Consent, warnings: list[str]) -> None:
         plan.findings = _explain_missing_grants(review)
     values = desired.variables.get("confidential", {})
     plan.findings = [variables.mask_finding(it, values) for it in plan.findings]
-    plan.warnings = [variables.mask_values(text, values) for text in plan.warnings]
     _drop_image_warnings(review.services, plan.errors, warnings)
     settle_findings(review.client, plan, consent, warnings)
 
@@ -73,7 +72,7 @@ def settle_findings(client: Client, plan: Plan, consent: Consent, warnings: list
     """Apply the consent to a plan, and add what the user must know to `warnings`. Raises ClientError with a refusal."""
     found = plan.findings = consent.apply(plan.findings)
     if not any(it.kind is ownership.PROJECT and it.stops for it in found):  # or they advise on another project's stack
-        warnings += [*plan.warnings, *(str(it) for it in found if it.is_allowed or it.severity is Severity.WARNING)]
+        warnings += plan.warnings
     if lines := describe_refusal(found):
         warnings += consent.warn_of_unused()
         raise ClientError("\n".join([*lines, *advise_one_grant(client, found)]))

@@ -25,6 +25,9 @@ from . import progress
 from .changes import (
     INVALID,
     NO_DATA,
+    NOT_APPLIED,
+    UNCERTAIN_IMAGE,
+    UNMOUNTED,
     CreateNetwork,
     DeclareService,
     Plan,
@@ -33,6 +36,7 @@ from .changes import (
     describe_new_schema,
 )
 from .checks.neighbours import check_restored_names
+from .data.backup_plans import BACKUPS
 from .data.merges import format_order
 from .data.project_folders import ORDER, PATH, format_folder, parse_files_version, read_mount_labels
 from .data.writes import list_writable_content
@@ -86,12 +90,11 @@ def plan_rollback(state: State, kept: dict[str, Json]) -> Plan:
     route_moves.review_route_moves(order_dependencies(specs), state, plan)
     plan.findings += check_restored_names(state, plan)
     plan.changes += _plan_blob_removals(state, {*newer, *(it.name for it in declared.values())}, list(specs.values()))
-    plan.warnings += [
-        f"service {name} is not restored, because it may be a migration; a worker needs `restart: always`"
-        for name in sorted(once & kept.keys())
-        if not mode_of(kept[name]["Spec"]).endswith("-job")
-        and kept[name]["Spec"] != state.find_spec(state.to_short_name(name))
-    ]
+    for name in sorted(once & kept.keys()):
+        spec = kept[name]["Spec"]
+        if not mode_of(spec).endswith("-job") and spec != state.find_spec(state.to_short_name(name)):
+            fact = f"service {name} is not restored, because it may be a migration; a worker needs `restart: always`"
+            plan.warn(NOT_APPLIED, name, fact)
     plan.notes += public_ports.describe_opened_ports(state, plan)
     plan.notes.append("No data changes: volumes and databases stay as newer versions have left them.")
     if any(FILES in read_mount_labels(mount) for change in declared.values() for mount in list_mounts(change.spec)):
@@ -126,11 +129,12 @@ def _restore_spec(kept: Json, state: State, plan: Plan) -> Json:
     if current and _keep_data_mounts(spec, current, plan):
         old, present = (labels_of(it).get(blobs.BACKUP_PASSWORD) for it in (spec, current))
         if old and present and old != present:
-            plan.warnings.append(
+            text = (
                 f"service {spec['Name']} keeps the backup password in {present}. "
                 f"If that password does not decrypt its backups, "
                 f"set the label {blobs.BACKUP_PASSWORD} to {old}, and deploy before you restore one."
             )
+            plan.warn(BACKUPS, spec["Name"], text)
         spec["Labels"] = _merge_labels(spec, current, (volumes.LABEL, "swarm.backup."))
     for name in sorted(set(kept["Volumes"]) - {it["Name"] for it in state.volumes}):
         fact = f"service {spec['Name']} would start without its data, because volume {name} is gone"
@@ -172,9 +176,8 @@ def _keep_data_mounts(spec: Json, current: Json, plan: Plan) -> bool:
     copies = {it["Target"]: it for it in list_writable_content(spec["TaskTemplate"])}
     for target, mount in now.items():
         if target in old and old[target]["Source"] != mount["Source"]:
-            plan.warnings.append(
-                f"{target} of {name} goes back to {old[target]['Source']}, without the data of {mount['Source']}"
-            )
+            text = f"{target} of {name} goes back to {old[target]['Source']}, without the data of {mount['Source']}"
+            plan.warn(UNMOUNTED, mount["Source"], text)
         elif target in copies and not mount.get("ReadOnly"):
             _keep_volume(spec, current, _set_files_image(mount, copies[target]))
             plan.notes.append(f"{name} keeps {mount['Source']} at {target}, where that deployment had content.")
@@ -182,7 +185,8 @@ def _keep_data_mounts(spec: Json, current: Json, plan: Plan) -> bool:
             _keep_volume(spec, current, mount)
             plan.notes.append(f"{name} keeps {mount['Source']} at {target}, which that deployment did not have.")
         elif target in taken and target not in old and not mount.get("ReadOnly"):
-            plan.warnings.append(f"{target} of {name} no longer shows the data of {mount['Source']}, which stays")
+            fact = f"{target} of {name} no longer shows the data of {mount['Source']}, which stays"
+            plan.warn(UNMOUNTED, mount["Source"], fact)
     common = [
         it for it in now.values() if it["Source"] in {mount["Source"] for mount in _collect_data_mounts(spec).values()}
     ]
@@ -266,9 +270,8 @@ def _plan_change(short: str, spec: Json, jobs: set[str], state: State, plan: Pla
         [*OPTIONS, patch.Option("image", IMAGE), *mode_options(mode_of(spec))], current, spec
     )
     if "@" not in read(spec, IMAGE):
-        plan.warnings.append(
-            f"service {name} had {read(spec, IMAGE)} without a digest, so that may be a newer build now"
-        )
+        text = f"service {name} had {read(spec, IMAGE)} without a digest, so that may be a newer build now"
+        plan.warn(UNCERTAIN_IMAGE, read(spec, IMAGE), text)
     if spec["TaskTemplate"] != current.get("TaskTemplate"):
         repeat = None
     elif repeat:

@@ -15,8 +15,8 @@ from ..resources.service_values import mode_of
 from ..resources.stack_successors import find_shared_data
 from ..rules.findings import Finding
 from . import progress
-from .changes import INVALID, TWO_WRITERS, DeclareService, Plan
-from .data.backup_plans import COMMAND
+from .changes import DEPENDENCY, INVALID, TWO_WRITERS, UNSHARED, DeclareService, Plan
+from .data.backup_plans import BACKUPS, COMMAND
 from .deployed import (
     collect_specs,
     drop_job_dependencies,
@@ -88,7 +88,7 @@ def plan_scale(state: State, counts: Mapping[str, int], deployed: Specs) -> Plan
             )
             if count > max(present, read_replicas(deployed.get(short)) or 0, 1):
                 plan.findings += _reject_second_writers(short, spec)
-                plan.warnings += _warn_of_empty_volumes(short, spec, count, state)
+                plan.findings += _warn_of_empty_volumes(short, spec, count, state)
     stopped = {short for short, spec in specs.items() if counts.get(short, read_replicas(spec)) == 0}
     running = {short: specs[short] for short in {*list_active_services(state), *counts} - stopped}
     for short in (it for it, change in plan.services.items() if not change.before["replicas"]):
@@ -115,12 +115,13 @@ def _reject_second_writers(short: str, spec: Json) -> Iterator[Finding]:
             yield Finding(TWO_WRITERS, source, f"{short} writes to volume {source}", remedy)
 
 
-def _warn_of_empty_volumes(short: str, spec: Json, count: int, state: State) -> Iterator[str]:
+def _warn_of_empty_volumes(short: str, spec: Json, count: int, state: State) -> Iterator[Finding]:
     known = {volume["Name"] for volume in state.volumes}
     for mount in (it for it in list_mounts(spec) if it.get("Type") == "volume"):
         source = mount.get("Source", "")
         if SLOT.search(source) and SLOT.sub(str(count), source) not in known:
-            yield f"each replica of {short} has its own volume, so a new one starts with an empty {mount['Target']}"
+            fact = f"each replica of {short} has its own volume, so a new one starts with an empty {mount['Target']}"
+            yield Finding(UNSHARED, short, fact)
 
 
 def _reject_other_writers(short: str, running: Specs, deployed: Specs) -> Iterator[Finding]:
@@ -140,7 +141,8 @@ def _reject_other_writers(short: str, running: Specs, deployed: Specs) -> Iterat
 def _review_stops(short: str, spec: Json, stopped: set[str], plan: Plan) -> None:
     if short in stopped:
         if short in plan.services and COMMAND in labels_of(spec):
-            plan.warnings.append(f"the backups of {short} fail while it is stopped, because they run a command in it")
+            fact = f"the backups of {short} fail while it is stopped, because they run a command in it"
+            plan.warn(BACKUPS, spec["Name"], fact)
         return
     for other in (it for it in parse_dependencies(spec) if it in stopped):
         change = plan.services.get(short)
@@ -148,4 +150,5 @@ def _review_stops(short: str, spec: Json, stopped: set[str], plan: Plan) -> None
             fact = f"the new tasks of {short} would wait for {other}, which is stopped; start it first"
             plan.findings.append(Finding(INVALID, short, fact))
         elif other in plan.services:
-            plan.warnings.append(f"{short} depends on {other}, so no new task of it starts while {other} is stopped")
+            fact = f"{short} depends on {other}, so no new task of it starts while {other} is stopped"
+            plan.warn(DEPENDENCY, short, fact)

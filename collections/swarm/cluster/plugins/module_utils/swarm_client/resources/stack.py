@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 from ..api.errors import ClientError
-from .blobs import BACKUP_PASSWORD, list_naming_labels
+from .blobs import list_naming_labels
 from .fields import defaults
-from .patch import read
 from .service_table import FIELDS
 
 NAMESPACE = "com.docker.stack.namespace"
@@ -32,13 +31,3 @@ def full_params(service, given, names):
         return defaults(FIELDS, params)
     except ValueError as error:
         raise ClientError(f"service {service}: {error}") from None
-
-
-def password_warnings(name, current, wanted):
-    """Warn if a service's new spec names another backup password than its current one."""
-    old, new = ((read(spec, "Labels") or {}).get(BACKUP_PASSWORD) for spec in (current, wanted))
-    warning = (
-        f"service {name} gets another backup password, which opens its existing backups only after "
-        f"`restic key add`. Keep the old password. `swarm status` shows a problem if the new one does not open them."
-    )
-    return [warning] if old and new and old != new else []

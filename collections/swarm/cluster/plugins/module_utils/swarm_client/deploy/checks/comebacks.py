@@ -13,7 +13,7 @@ from datetime import datetime
 from ...resources import inputs
 from ...resources.origins import Entry
 from ...resources.stack_variables import ListedVariable, Variables
-from ...rules.findings import Finding, Kind, Severity
+from ...rules.findings import Finding
 from ..changes import Plan
 from ..desired import STAND_IN_HEADER
 from ..state import State
@@ -21,15 +21,8 @@ from ..traffic import guards, public_ports
 from .differences import find_entry
 from .emptied import read_entries
 from .spec_parts import Parts, read_both_versions
-from .variables import SHORTEST
+from .variables import OLD_VALUE, SHORTEST
 
-OLD_VALUE = Kind(
-    "old-value",
-    Severity.CONSENT,
-    "the variable, secret or file",
-    "A rollback would restore an older stored variable, or a secret or mounted env file that git does not track.",
-    flag="allow_older",
-)
 _WITH_VALUES = ("variable ", "label ", "command", "entrypoint", "healthcheck")
 
 

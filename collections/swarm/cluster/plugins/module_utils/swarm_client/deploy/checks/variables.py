@@ -10,11 +10,18 @@ from typing import Any
 from ...api.answers import Json
 from ...resources.patch import read
 from ...resources.stack_variables import Variables
-from ...rules.findings import Finding, Severity
+from ...rules.findings import Finding, Kind, Severity
 from ..changes import DeclareService, Plan
 from ..desired import BRACES, STAND_IN_HEADER, Desired
 from .spec_parts import read_settings
 
+OLD_VALUE = Kind(
+    "old-value",
+    Severity.CONSENT,
+    "the variable, secret or file",
+    "A rollback would restore an older stored variable, or a secret or mounted env file that git does not track.",
+    flag="allow_older",
+)
 HIDDEN, HIDDEN_NEW = "(hidden)", "(hidden, new)"
 SHORTEST = 4
 """A shorter value would be found in any text."""
@@ -110,11 +117,12 @@ def review_rollback(plan: Plan, variables: Variables) -> None:
         outdated |= {name for name in names if name in stored and stored[name] != then[name]}
         before, after = ("\0".join(read_settings(spec).values()) for spec in (present, change.spec))
         outdated |= {name for name, value in long_ones.items() if value in before and value not in after}
-    if outdated:
-        plan.warnings.append(
+    for name in sorted(outdated):
+        fact = (
             f"the restored services do not have the stored value of {', '.join(sorted(outdated))}. If the old value is "
             f"revoked, deploy the old commit instead. The stored variables stay, and the next deployment uses them."
         )
+        plan.warn(OLD_VALUE, name, fact)
     if stored:
         hide_values(plan, long_ones)
 

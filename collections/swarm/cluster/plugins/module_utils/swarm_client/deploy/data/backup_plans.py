@@ -11,11 +11,12 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 
 from ...api.answers import Json
+from ...resources.blobs import BACKUP_PASSWORD
 from ...resources.origins import Entry
 from ...resources.patch import labels_of, read
 from ...rules import keep_rules
 from ...rules.backup_choice import TOGETHER_LEVEL
-from ...rules.findings import Finding
+from ...rules.findings import Finding, Kind, Severity
 from ...rules.words import format_stamp
 from ..changes import INVALID, BackUp, DeclareService, Plan
 from ..desired import Desired
@@ -23,6 +24,7 @@ from ..state import SLOT, State, list_mounts
 from .kept_folders import FOLDER
 from .project_folders import read_mount_labels
 
+BACKUPS = Kind("backups", Severity.WARNING, "the service", "Backups may fail, be deleted, or no longer open.")
 BEFORE, REPOSITORY = "swarm.backup.before", "swarm.backup.repository"
 COMMAND, _TARGETS = "swarm.backup.command", "swarm.backup.volumes"
 _KEEP = "swarm.backup.keep"
@@ -73,18 +75,26 @@ def add_backups(backups: list[BackUp], plan: Plan) -> None:
         plan.changes.insert(plan.changes.index(first), backup)
 
 
-def warn_of_lower_keep(before: Json | None, spec: Json, level: int) -> list[str]:
-    """Return a warning if the service's new spec keeps fewer backups than its present one."""
+def check_backup_labels(before: Json | None, spec: Json, level: int) -> Iterator[Finding]:
+    """Yield a warning if the service's new spec has another backup password, or keeps fewer backups."""
     old_labels, new_labels = labels_of(before or {}), labels_of(spec)
+    old_password, new_password = old_labels.get(BACKUP_PASSWORD), new_labels.get(BACKUP_PASSWORD)
+    if old_password and new_password and old_password != new_password:
+        fact = (
+            f"service {spec['Name']} gets another backup password, which opens its existing backups only after "
+            "`restic key add`. Keep the old password. `swarm status` shows a problem if the new one does not open them."
+        )
+        yield Finding(BACKUPS, spec["Name"], fact)
     try:
         old, new = (keep_rules.read_keep(it[_KEEP]) if _KEEP in it else {} for it in (old_labels, new_labels))
     except ValueError:  # the cluster refuses such a label
-        return []
+        return
     if REPOSITORY not in old_labels or not keep_rules.is_lowered(old, new):
-        return []
+        return
     when = f"after {keep_rules.GRACE_DAYS} days" if level >= keep_rules.LEVEL else "at the next backup"
     change = f"{spec['Name']} lowers {_KEEP} from {keep_rules.describe_keep(old)} to {keep_rules.describe_keep(new)}"
-    return [f"{change}. The backups that it no longer keeps are deleted {when}, unless you raise it again."]
+    remedy = f"The backups that it no longer keeps are deleted {when}, unless you raise it again."
+    yield Finding(BACKUPS, spec["Name"], change, remedy)
 
 
 def list_backup_triggers(labels: Mapping[str, str]) -> list[str]:

@@ -16,6 +16,8 @@ from ...api.answers import Json
 from ...resources.patch import read
 from ...resources.stack import NAMESPACE
 from ...resources.volumes import LABEL, MANAGED
+from ...rules.findings import Finding
+from ..changes import UNMOUNTED
 from ..state import LEVEL
 
 FOLDER = "swarm.volumes.folder"
@@ -120,7 +122,7 @@ def may_have_data(params: Json) -> bool:
 
 def warn_of_unused_volumes(
     stack: str, volumes: Iterable[Json], mounted: set[str], keeping: Iterable[Folders], staying: set[str]
-) -> Iterator[str]:
+) -> Iterator[Finding]:
     """Warn about the volumes of folders that no task will have. `mounted`: the volumes that the files use.
     `staying`: services that this run leaves alone."""
     templates = {name for it in keeping for name in it.names}
@@ -129,7 +131,10 @@ def warn_of_unused_volumes(
         if found is None or found[1] in staying or set(volume["Services"]) - {found[1]}:
             continue
         if not volume["Services"] or f"{found[1]}.{_SLOT}.{found[3]}" not in templates:
-            yield (
-                f"volume {volume['Name']} has the data of a folder of service {found[1]}, but no task will use it. To "
-                f"use it, declare a volume with that name. To delete it, run `swarm volume rm {volume['Name']}`."
-            )
+            yield describe_unused_volume(volume["Name"], f"a folder of service {found[1]}, but no task will use it")
+
+
+def describe_unused_volume(name: str, origin: str) -> Finding:
+    """Return the warning about a volume that the cluster has made for a folder."""
+    remedy = f"To use it, declare a volume with that name. To delete it, run `swarm volume rm {name}`."
+    return Finding(UNMOUNTED, name, f"volume {name} has the data of {origin}", remedy)

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import re
 
-from ..changes import Plan
+from ...rules.findings import Finding, Severity
+from ..changes import UNSHARED, Plan
 from ..desired import Desired
 from ..state import State
 from .project_folders import format_folder, parse_folder_path
@@ -28,15 +29,17 @@ def review_outer_folders(desired: Desired, state: State, plan: Plan) -> None:
         )
         fact = f"{folder['place']}: {format_folder(path)} is volume {folder['volume']}"
         if twins:
-            (plan.warnings if is_new else plan.notes).append(f"{fact}, {_describe_twin(twins[0])}")
+            severity = Severity.WARNING if is_new else Severity.NOTE
+            plan.findings.append(Finding(UNSHARED, path, f"{fact}, {_describe_twin(twins[0])}", "", severity))
         elif is_new and _WAY_OUT.match(path) and not folder["listing"]:
-            plan.warnings.append(
+            text = (
                 f"{fact}, which only this stack has. If another project mounts that folder too, one of them must "
                 f"mount the other's volume, declared with external: true."
             )
+            plan.warn(UNSHARED, path, text)
     for path, place in desired.outer_copies.items():
         if twins := sorted(name for name, other in others.items() if _may_be_same(path, other)):
-            plan.warnings.append(f"{place}: {path} is a copy from this machine, {_describe_twin(twins[0])}")
+            plan.warn(UNSHARED, path, f"{place}: {path} is a copy from this machine, {_describe_twin(twins[0])}")
 
 
 def _describe_twin(volume: str) -> str:

@@ -16,9 +16,10 @@ from collections.abc import Collection, Iterator
 from ...api.answers import Json
 from ...resources.patch import read
 from ...rules.findings import Finding
-from ..changes import INVALID, LOW_LEVEL, Plan
+from ..changes import INVALID, LOW_LEVEL, UNMOUNTED, Plan
 from ..desired import Desired, ProjectFolder
 from ..state import FILES, LEVEL, NO_FILES, State, list_mounts
+from .kept_folders import describe_unused_volume
 
 MERGED, DATA, CONTENT = "merged", "data", "content"
 KIND_LABELS = {f"swarm.volumes.{kind}": kind for kind in (MERGED, DATA, CONTENT)}
@@ -122,7 +123,7 @@ def review_folders(desired: Desired, state: State, plan: Plan) -> None:
         *_describe_copies(desired),
         *_describe_file_mounts(desired),
     ]
-    plan.warnings += _warn_of_unmounted_data(desired, state)
+    plan.findings += _warn_of_unmounted_data(desired, state)
 
 
 def _describe_host_ties(desired: Desired, plan: Plan) -> Iterator[str]:
@@ -205,17 +206,13 @@ def _describe_folder(folder: ProjectFolder, is_new: bool) -> Iterator[str]:
         yield f"To import them, run: swarm volume import {volume} {quoted}"
 
 
-def _warn_of_unmounted_data(desired: Desired, state: State) -> Iterator[str]:
+def _warn_of_unmounted_data(desired: Desired, state: State) -> Iterator[Finding]:
     whole = desired.whole or desired
     mounted = {mount.get("source") for given in whole.services.values() for mount in given["mounts"]}
     resting = set(map(desired.to_full_name, desired.inactive))
     for volume in (it for it in state.volumes if it["Name"] not in mounted and resting.isdisjoint(it["Services"])):
         if path := parse_folder_path(state.stack, name := volume["Name"]):
-            yield (
-                f"volume {name} has the data of {format_folder(path)}, but the compose files no longer mount it. "
-                f"To use it, declare a "
-                f"volume with that name. To delete it, run `swarm volume rm {name}`."
-            )
+            yield describe_unused_volume(name, f"{format_folder(path)}, but the compose files no longer mount it")
     for short, given in desired.services.items():
         before = {
             it["Target"]: it.get("Source")
@@ -224,4 +221,5 @@ def _warn_of_unmounted_data(desired: Desired, state: State) -> Iterator[str]:
         }
         for mount in given["mounts"]:
             if PATH in mount.get("labels", {}) and (old := before.get(mount["target"])) and old != mount["source"]:
-                yield desired.prefix_place(short, "Mounts", f"{mount['target']} will no longer have the data of {old}")
+                text = f"{mount['target']} will no longer have the data of {old}"
+                yield Finding(UNMOUNTED, old, desired.prefix_place(short, "Mounts", text))

@@ -13,11 +13,13 @@ from dataclasses import dataclass, field, replace
 from ...api.answers import Json
 from ...resources.patch import read
 from ...resources.volumes import LABEL, LOCAL, MANAGED, SHARED
+from ...rules.findings import Finding, Kind, Severity
 from ..desired import Step
 from ..state import SLOT
 from .kept_folders import Folders
 from .project_folders import is_data
 
+UNMANAGED = Kind("unmanaged", Severity.WARNING, "the service", "The cluster does not keep its data with its tasks.")
 ON_HOST = "node.hostname=="
 _SERVICE = re.compile(r"\{\{\s*\.Service\.Name\s*\}\}")
 
@@ -85,7 +87,7 @@ class Decision:
 
     labels: dict[str, str] = field(default_factory=dict)
     pinned: dict[str, str] = field(default_factory=dict)
-    warnings: list[str] = field(default_factory=list)
+    warnings: list[Finding] = field(default_factory=list)
 
     def manages_volumes(self, user: User) -> bool:
         """Return whether the service's volumes will be managed."""
@@ -127,7 +129,7 @@ def _is_held_by_external(group: list[User], owners: dict[str, str], owner: str) 
 
 def add_kept_folders(
     users: list[User], folders: dict[str, Folders], owners: dict[str, str] | None, level: int
-) -> tuple[list[User], dict[str, Folders], list[str]]:
+) -> tuple[list[User], dict[str, Folders], list[Finding]]:
     """Choose the services whose folders get volumes. Returns all users with those volumes, the folders of the chosen
     ones, and a warning for each other one. Only a managed volume can take over the data of a running task."""
     plain = decide_storage(users, owners)
@@ -138,15 +140,12 @@ def add_kept_folders(
         names = {name: folders[name].names for name, obstacle in obstacles.items() if not obstacle}
         return [replace(user, volumes=(*user.volumes, *names.get(user.name, ()))) for user in users]
 
-    trial = decide_storage(extend_users(), owners)
-    for user in (user for user in candidates if not obstacles[user.name] and not trial.manages_volumes(user)):
+    with_folders = decide_storage(extend_users(), owners)
+    for user in (user for user in candidates if not obstacles[user.name] and not with_folders.manages_volumes(user)):
         obstacles[user.name] = "its volumes are not managed; mount a named volume there"
     keeping = {name: folders[name] for name, obstacle in obstacles.items() if not obstacle}
-    return (
-        extend_users(),
-        keeping,
-        [folders[name].format_warning(obstacle) for name, obstacle in obstacles.items() if obstacle],
-    )
+    warnings = [Finding(UNMANAGED, name, folders[name].format_warning(it)) for name, it in obstacles.items() if it]
+    return extend_users(), keeping, warnings
 
 
 def read_fixed_host(spec: Json) -> str:
@@ -178,7 +177,7 @@ def plan_adoptions(users: list[User], specs: dict[str, Json], owners: dict[str, 
     }
 
 
-def _takes_default(group: list[User], warnings: list[str]) -> bool:
+def _takes_default(group: list[User], warnings: list[Finding]) -> bool:
     """Return whether the group's volumes become managed without being asked for."""
     if not any(user.suits_default for user in group) or any(user.label == LOCAL for user in group):
         return False
@@ -189,10 +188,9 @@ def _takes_default(group: list[User], warnings: list[str]) -> bool:
         reason = "these services have different placement constraints"
     else:
         return True
-    warnings.append(
-        f"the volumes of {', '.join(user.name for user in group)} are not managed, because {reason}. To decide it "
-        f"yourself, set the label {LABEL} to {MANAGED} or {LOCAL}."
-    )
+    fact = f"the volumes of {', '.join(user.name for user in group)} are not managed, because {reason}"
+    remedy = f"To decide it yourself, set the label {LABEL} to {MANAGED} or {LOCAL}."
+    warnings += [Finding(UNMANAGED, user.name, fact, remedy) for user in group]
     return False
 
 

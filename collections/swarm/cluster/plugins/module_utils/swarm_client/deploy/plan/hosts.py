@@ -13,7 +13,7 @@ from ...api.answers import Json
 from ...resources.patch import read
 from ...resources.service_values import mode_of
 from ...rules.findings import Finding
-from ..changes import INVALID, NO_DATA, Plan
+from ..changes import INVALID, NO_DATA, UNSHARED, Plan
 from ..data.storage import find_named_host, read_fixed_host
 from ..desired import Desired
 from ..image import platforms
@@ -72,7 +72,7 @@ def choose_hosts(desired: Desired, state: State, pinned: dict[str, str], plan: P
         hosts.update(
             {short: _choose_suitable_host(home, group, desired, state) for short in group if hosts.get(short) == ""}
         )
-    plan.warnings += [text for group in groups for text in _warn_of_split_group(group, desired, hosts) if state.manager]
+    plan.findings += [it for group in groups for it in _warn_of_split_group(group, desired, hosts) if state.manager]
     return hosts
 
 
@@ -113,7 +113,7 @@ def _find_required_hosts(
             yield having[0], f"volume {name}"
 
 
-def _warn_of_split_group(group: list[str], desired: Desired, hosts: dict[str, str]) -> Iterator[str]:
+def _warn_of_split_group(group: list[str], desired: Desired, hosts: dict[str, str]) -> Iterator[Finding]:
     """Yield a warning if two services that share a host resource may run on different hosts.
 
     storage.py warns about the volumes that can be managed."""
@@ -131,7 +131,7 @@ def _warn_of_split_group(group: list[str], desired: Desired, hosts: dict[str, st
                     f"the service shares {both[0]} with {other} only on the same host; give both services the same "
                     "node.hostname constraint"
                 )
-                yield desired.prefix_place(short, "Placement", text)
+                yield Finding(UNSHARED, short, desired.prefix_place(short, "Placement", text))
                 break
 
 

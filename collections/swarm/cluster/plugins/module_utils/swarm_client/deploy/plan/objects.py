@@ -10,7 +10,7 @@ from ...resources import blobs, networks
 from ...resources.patch import labels_of, read
 from ...resources.stack import KINDS, NAMESPACE
 from ...rules.findings import Finding, Kind, Severity
-from ..changes import INVALID, CreateBlob, CreateNetwork, Plan, RelabelBlob, Remove
+from ..changes import INVALID, NOT_APPLIED, CreateBlob, CreateNetwork, Plan, RelabelBlob, Remove
 from ..checks.hosts_in_use import describe_local_network
 from ..data.project_folders import is_data
 from ..desired import Desired, Options
@@ -32,7 +32,7 @@ def plan_objects(desired: Desired, state: State, options: Options, plan: Plan) -
     for short, given in desired.services.items():
         for mount in (it for it in given["mounts"] if it["type"] == "volume" and "labels" in it and not is_data(it)):
             if problem := _describe_ignored_setting(mount, state.find_spec(short), state):
-                plan.warnings.append(desired.prefix_place(short, "Mounts", problem))
+                plan.warn(NOT_APPLIED, mount["source"], desired.prefix_place(short, "Mounts", problem))
     return {
         f"{kind}s": {key: _plan_blob(kind, key, desired, state, options, plan) for key in desired.get_blobs(kind)}
         for kind in KINDS
@@ -86,7 +86,7 @@ def _plan_network(entry: Json, place: str, stack_file: bool, state: State, plan:
     if any(value for option, value in differing.items() if option != "labels") or (differing and stack_file):
         plan.findings.append(Finding(INVALID, name, text))
     elif differing:
-        plan.warnings.append(text)
+        plan.warn(NOT_APPLIED, name, text)
 
 
 def _describe_ignored_setting(mount: Json, current: Json | None, state: State) -> str:
@@ -153,10 +153,11 @@ def _plan_blob(kind: str, key: str, desired: Desired, state: State, options: Opt
         relabel = RelabelBlob(kind, name, newest, entry["labels"])
         plan.changes += [] if relabel in plan.changes else [relabel]  # two keys may have one name
     if verdict == blobs.UNKNOWN:
-        plan.warnings.append(
+        text = (
             f"{place}: secret {name} was left unchanged, so this value is ignored: a deployment cannot compare the "
             f"content of a secret that another tool has created. To use the value, give the secret another name."
         )
+        plan.warn(NOT_APPLIED, name, text)
     return name
 
 
@@ -208,4 +209,4 @@ def plan_removals(desired: Desired, state: State, names: Names, options: Options
             if not users or not desired.services:  # the removal of a stack fails if something must stay
                 plan.changes.append(Remove(kind, name, item))
             elif desired.stack_file:
-                plan.warnings.append(f"{kind} {name} was kept: it is in use by {', '.join(users)}")
+                plan.warn(NOT_APPLIED, name, f"{kind} {name} was kept: it is in use by {', '.join(users)}")

@@ -10,7 +10,6 @@ from ...api.answers import Json
 from ...resources import volumes
 from ...resources.patch import labels_of, read
 from ...resources.service_values import mode_of
-from ...resources.stack import password_warnings
 from ...resources.stack_successors import (
     PRUNE,
     describe_second_writer,
@@ -19,10 +18,10 @@ from ...resources.stack_successors import (
     is_in_the_way,
     shares_data,
 )
-from ...rules.findings import Finding
+from ...rules.findings import Finding, Kind, Severity
 from ...rules.label_rules import Place
 from ...rules.label_table import TABLE
-from ..changes import INVALID, LOW_LEVEL, TWO_WRITERS, BuildImage, DeclareService, Plan, Remove
+from ..changes import INVALID, LOW_LEVEL, NOT_APPLIED, TWO_WRITERS, BuildImage, DeclareService, Plan, Remove
 from ..checks import ownership
 from ..data import backup_plans, gaps, kept_folders, merges, project_folders, storage, writes
 from ..data.kept_folders import Folders
@@ -31,9 +30,10 @@ from ..state import LEVEL, Image, State, list_mounts
 from ..traffic import guards, public_ports, route_moves
 from . import hosts
 from .objects import plan_objects, plan_removals
-from .services import plan_service
+from .services import LINKS_LABEL, plan_service
 from .stack_files import plan_stack_file
 
+RERUN = Kind("rerun", Severity.WARNING, "the service", "It ends with code 0, and runs again each time.")
 _ONCE = 'Write restart: "no" if it should run once'
 
 
@@ -42,8 +42,10 @@ def make_plan(desired: Desired, state: State, options: Options) -> Plan:
     plan = (plan_stack_file if desired.stack_file else _plan_project)(desired, state, options)
     plan.findings += backup_plans.reject_stack_file_backups(desired) if desired.stack_file else []
     plan.findings += [it.to_warning() for it in guards.check_guards(plan)]
-    plan.warnings += guards.warn_of_older_agents(state, plan)
-    plan.warnings += public_ports.warn_of_open_databases(desired, state, plan)
+    plan.findings += guards.warn_of_older_agents(state, plan)
+    plan.findings += public_ports.warn_of_open_databases(desired, state, plan)
+    for short, change in plan.services.items():
+        plan.findings += backup_plans.check_backup_labels(state.find_spec(short), change.spec, state.level)
     plan.findings += writes.check_writes(state, plan)
     return plan
 
@@ -67,8 +69,6 @@ def _plan_project(desired: Desired, state: State, options: Options) -> Plan:
             change := plan_service(short, given, names, desired, state)
         ):
             declared[short] = change
-            plan.warnings += password_warnings(change.name, state.find_spec(short), change.spec)
-            plan.warnings += backup_plans.warn_of_lower_keep(state.find_spec(short), change.spec, state.level)
     needs = merges.add_donor_waits(desired, state)
     backups, needs = backup_plans.plan_backups(desired, state, declared, needs, plan)
     plan.needs = order_services(needs, declared)
@@ -81,7 +81,7 @@ def _plan_project(desired: Desired, state: State, options: Options) -> Plan:
     _explain_restarts(desired, state, plan)
     plan.notes += public_ports.describe_opened_ports(state, plan)
     if state.level < LEVEL and any(step["links"] for step in desired.steps.values()):
-        plan.warnings.append("all services see the aliases under links until all hosts are upgraded")
+        plan.warn(LOW_LEVEL, LINKS_LABEL, "all services see the aliases under links until all hosts are upgraded")
     return plan
 
 
@@ -106,7 +106,8 @@ def _review_strays(desired: Desired, state: State, plan: Plan) -> None:
         fact = f"{stray['place']}: $PWD gives {source}, which is outside the project's folder"
         advice = f"To send this machine's files, write {relative}. For a path on the hosts, write it without $PWD."
         if any((mount.get("Type"), mount.get("Source")) == ("bind", source) for mount in list_mounts(spec)):
-            plan.warnings.append(f"{fact}. The service keeps that path on the hosts, and no file is sent. {advice}")
+            fact += ". The service keeps that path on the hosts, and no file is sent"
+            plan.warn(INVALID, source, f"{fact}. {advice}")
         else:
             fact += ", so it would be a path on the hosts, without your files"
             plan.findings.append(Finding(INVALID, source, fact, advice))
@@ -131,7 +132,8 @@ def _plan_storage(desired: Desired, state: State, untouched: set[str], plan: Pla
     ]
     owners = {it["Name"]: it["Hostname"] for it in state.volumes} if state.level >= volumes.LEVEL else None
     if owners is None and any(user.volumes for user in users):
-        plan.warnings.append("volumes are not managed until all hosts are upgraded, so their services stay on one host")
+        fact = "volumes are not managed until all hosts are upgraded, so their services stay on one host"
+        plan.warn(LOW_LEVEL, volumes.LABEL, fact)
     folders = {
         short: Folders.from_service(
             whole.to_full_name(short), given, state.find_spec(short), state.images.get(short, Image("")).folders
@@ -145,7 +147,7 @@ def _plan_storage(desired: Desired, state: State, untouched: set[str], plan: Pla
     mounted = {name for user in users for name in user.names}
     warnings += kept_folders.warn_of_unused_volumes(desired.name, state.volumes, mounted, keeping.values(), staying)
     decision = storage.decide_storage(users, owners).select_services(desired.services)
-    plan.warnings += [*warnings, *decision.warnings]
+    plan.findings += [*warnings, *decision.warnings]
     managed = [user for user in users if decision.manages_volumes(user) and user.name in desired.services]
     specs = {short: spec for short in desired.services if (spec := state.find_spec(short))}
     plan.adoptions = storage.plan_adoptions(managed, specs, owners or {})
@@ -190,7 +192,7 @@ def add_services(declared: list[DeclareService], orphans: dict[str, Json], optio
             leaves_data = any(shares_data(orphan["Spec"], it.spec) for it in declared)
             removals.append(Remove("service", name, orphan, successors, leaves_data))
             continue
-        plan.warnings.append(f"service {name} is not in the files; {PRUNE} removes it")
+        plan.warn(NOT_APPLIED, name, f"service {name} is not in the files; {PRUNE} removes it")
         for new in (change for change in declared if change.current is None):
             if source := find_inherited_data(orphan["Spec"], new.spec):
                 plan.findings.append(Finding(TWO_WRITERS, source, describe_second_writer(new.name, name, source)))
@@ -212,7 +214,7 @@ def _explain_restarts(desired: Desired, state: State, plan: Plan) -> None:
                 f"the service has exited with code 0, and the cluster runs it again each time. {_ONCE}, or else "
                 "restart: always."
             )
-            plan.warnings.append(desired.prefix_place(short, "", text))
+            plan.warn(RERUN, short, desired.prefix_place(short, "", text))
     signs = ("publish", "healthcheck")  # of a server
     if new := [it for it, service in unstated.items() if not service and not any(map(desired.services[it].get, signs))]:
         plan.notes.append(f"A service without restart runs again whenever it ends: {', '.join(new)}. {_ONCE}.")

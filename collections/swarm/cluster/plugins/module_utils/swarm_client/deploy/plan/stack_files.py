@@ -7,9 +7,8 @@ A file without services removes the stack.
 from __future__ import annotations
 
 from ...resources import repositories
-from ...resources.stack import password_warnings
 from ...resources.stack_successors import describe_second_writer, find_inherited_data, is_in_the_way, shares_data
-from ..changes import Plan, Remove
+from ..changes import TWO_WRITERS, Plan, Remove
 from ..checks import ownership
 from ..desired import Desired, Options
 from ..state import State
@@ -25,7 +24,7 @@ def plan_stack_file(desired: Desired, state: State, options: Options) -> Plan:
     if options.origin.source and (
         mismatch := repositories.describe_mismatch(desired.name, options.origin, state.history)
     ):
-        plan.warnings.append(f"{mismatch}. These files take over the stack's services and data.")
+        plan.warn(ownership.PROJECT, desired.name, f"{mismatch}. These files take over the stack's services and data.")
     names = plan_objects(desired, state, options, plan)
     known = set(map(desired.to_full_name, desired.services))
     orphans = {name: service for name, service in state.services.items() if name not in known}
@@ -37,10 +36,9 @@ def plan_stack_file(desired: Desired, state: State, options: Options) -> Plan:
                 has_data = shares_data(orphan["Spec"], orphan["Spec"])  # a later service of the file may get it
                 plan.changes.append(Remove("service", name, orphans.pop(name), (short,), has_data))
             elif not state.find_service(short) and (source := find_inherited_data(orphan["Spec"], spec)):
-                plan.warnings.append(describe_second_writer(desired.to_full_name(short), name, source))
+                plan.warn(TWO_WRITERS, source, describe_second_writer(desired.to_full_name(short), name, source))
         if change:
             plan.changes.append(change)
-            plan.warnings += password_warnings(change.name, state.find_spec(short), spec)
     if options.prune:
         plan.changes += [Remove("service", name, orphan) for name, orphan in orphans.items()]
         plan_removals(desired, state, names, options, plan)

@@ -15,7 +15,7 @@ from ...resources.service import IMAGE, PLATFORMS, Services, platforms_of
 from ...resources.service_values import image_name
 from ...rules.findings import Finding
 from ...rules.grants import ACCESS
-from ..changes import NO_IMAGE, BackUp, DeclareService, Plan, Remove
+from ..changes import NO_IMAGE, UNCERTAIN_IMAGE, BackUp, DeclareService, Plan, Remove
 from ..data.new_volumes import stops_a_task
 from ..desired import Desired, Options
 from ..image.images import collect_images, is_on_a_host, pull_image
@@ -126,13 +126,15 @@ def review_taken_images(desired: Desired, plan: Plan) -> None:
             subject = f"{', '.join(recipe['tags'])} ({taken['id'].removeprefix('sha256:')[:12]}, {taken['built']})"
             plan.notes.append(f"The deployment uses this machine's image {subject}.")
             if taken["newer"]:
-                plan.warnings.append(f"the image {subject} is older than {taken['newer']}, so it may lack changes")
+                text = f"the image {subject} is older than {taken['newer']}, so it may lack changes"
+                plan.warn(UNCERTAIN_IMAGE, recipe["tags"][0], text)
     for short, names in desired.variables.get("stored_arguments", {}).items():
         if names and "taken" in desired.builds[desired.steps[short]["build"] or ""]:
-            plan.warnings.append(
+            text = (
                 f"the image of {short} may lack {', '.join(names)}: Docker does not read build arguments from the "
                 f"cluster. Build it from the output of `swarm config --stored`, or leave out --no-build."
             )
+            plan.warn(UNCERTAIN_IMAGE, desired.services[short]["image"], text)
 
 
 def find_forbidden_images(services: Services, desired: Desired, state: State, options: Options) -> Iterator[Finding]:

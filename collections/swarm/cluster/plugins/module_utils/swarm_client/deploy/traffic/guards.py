@@ -13,7 +13,7 @@ from ...resources.patch import labels_of
 from ...resources.routes import HOST_LABEL, split_label
 from ...resources.stack_successors import is_in_the_way
 from ...rules.findings import Finding, Kind, Severity
-from ..changes import DeclareService, Plan, Remove
+from ..changes import LOW_LEVEL, DeclareService, Plan, Remove
 from ..state import State
 
 OPEN = Kind(
@@ -42,7 +42,7 @@ def check_guards(plan: Plan) -> Iterator[Finding]:
         yield from (Finding(OPEN, f"{change.name}:{label}", fact) for label in lost)
 
 
-def warn_of_older_agents(state: State, plan: Plan) -> list[str]:
+def warn_of_older_agents(state: State, plan: Plan) -> list[Finding]:
     """Return the warnings about the stack's guards while some hosts run an older release."""
     if not state.manager or state.level >= LEVEL:
         return []
@@ -55,7 +55,8 @@ def warn_of_older_agents(state: State, plan: Plan) -> list[str]:
         "the plan cannot check whether clients can bypass the guards of {}": guarded,
         "a stripped route of {} may lead to a guarded path without its guard": stripping,
     }
-    return [f"until all hosts are upgraded, {text.format(', '.join(names))}" for text, names in facts.items() if names]
+    texts = [f"until all hosts are upgraded, {text.format(', '.join(names))}" for text, names in facts.items() if names]
+    return [Finding(LOW_LEVEL, HOST_LABEL, text).to_warning() for text in texts]
 
 
 def _strips_path(spec: Json) -> bool:

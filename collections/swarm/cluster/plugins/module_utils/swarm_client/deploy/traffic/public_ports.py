@@ -12,7 +12,7 @@ from dataclasses import dataclass
 
 from ...api.answers import Json
 from ...resources.patch import labels_of, read
-from ...rules.findings import Finding
+from ...rules.findings import Finding, Severity
 from ..changes import Plan
 from ..desired import Desired
 from ..state import State
@@ -168,19 +168,15 @@ def _advise_closing(short: str, port: PublicPort) -> str:
     )
 
 
-def warn_of_open_databases(desired: Desired, state: State, plan: Plan) -> list[str]:
-    """Return a warning for each public port of a database, in each plan, unless the file names its address."""
-    warnings = []
+def warn_of_open_databases(desired: Desired, state: State, plan: Plan) -> Iterator[Finding]:
+    """Yield a warning for each public port of a database, in each plan, unless the file names its address."""
     for short, step in desired.steps.items():
         spec = plan.services[short].spec if short in plan.services else state.find_spec(short)
         for port in sorted(list_public_ports(spec)):
             if port.database and port.target not in step.get("addressed_ports", ()):
-                warnings.append(
-                    desired.prefix_place(
-                        short, "Ports", f"{_describe_open_database(short, port)} {_advise_closing(short, port)}"
-                    )
-                )
-    return warnings
+                fact = desired.prefix_place(short, "Ports", _describe_open_database(short, port))
+                subject = f"{desired.to_full_name(short)}:{port.target}"
+                yield Finding(OPEN, subject, fact, _advise_closing(short, port), Severity.WARNING)
 
 
 def check_reopened_databases(plan: Plan) -> list[Finding]:

@@ -18,7 +18,7 @@ from ...resources.routes import read_route_claims
 from ...resources.stack_successors import frees_claim, is_in_the_way
 from ..changes import DeclareService, Plan, Remove
 from ..state import State
-from .guards import build_guard_table, find_guards, get_present_spec
+from .guards import OPEN, build_guard_table, find_guards, get_present_spec
 
 LEVEL = 5
 """The feature level at which two services of a stack may claim one route."""
@@ -48,11 +48,12 @@ def review_route_moves(wanted: Needs | None, state: State, plan: Plan) -> None:
         if not moving or (wanted is not None and _let_taker_go_first(giver, taker, wanted, state, plan)):
             continue
         for host, path in moving:
-            plan.warnings += [
-                f"service {name} serves {host}{path or '/'} without its guard until service {taker.name} has that "
-                f"route. To keep it closed, guard all of {name} first, and open it after this deployment."
-                for name in _list_unguarded_services(host, path, giver, state, plan)
-            ]
+            for name in _list_unguarded_services(host, path, giver, state, plan):
+                fact = (
+                    f"service {name} serves {host}{path or '/'} without its guard until service {taker.name} has that "
+                    f"route. To keep it closed, guard all of {name} first, and open it after this deployment."
+                )
+                plan.warn(OPEN, name, fact)
 
 
 def _list_moving_addresses(giver: _Giver, taker: DeclareService) -> list[tuple[str, str]]:

@@ -164,6 +164,11 @@ class Plan:
         """Return the services that change, by their names in the file."""
         return {change.short: change for change in self.changes if isinstance(change, DeclareService)}
 
+    @property
+    def removed_services(self) -> dict[str, Json]:
+        """Return the specs of the services that go, by their names in the cluster."""
+        return {it.name: it.found["Spec"] for it in self.changes if isinstance(it, Remove) and it.kind == "service"}
+
 
 def describe_new_schema(jobs: list[str], services: list[str]) -> str:
     """Say that these services have an older version than the migrations that have run."""

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import copy
-import graphlib
 from collections.abc import Iterable
 from dataclasses import replace
 
@@ -17,6 +16,7 @@ from . import progress
 from .changes import DEPENDENCY, DeclareService, Plan, Remove
 from .data import folder_reading
 from .desired import RUN_OF, RUN_STACK, STARTED
+from .graphs import sort_needs
 from .plan.objects import is_backup_password
 from .reading import add_departed_services, read_stack
 from .state import State, make_stack_filter
@@ -64,7 +64,7 @@ def order_dependencies(specs: dict[str, Json], between: dict[str, Json] | None =
 
     A dependency also counts through the services in `between`, such as one on a database through a migration."""
     needs = {short: _find_dependencies(specs[short], specs, between or {}) for short in sorted(specs)}
-    return {short: needs[short] for short in graphlib.TopologicalSorter(needs).static_order()}
+    return sort_needs(needs)
 
 
 def _find_dependencies(spec: Json, among: dict[str, Json], between: dict[str, Json]) -> dict[str, str]:

@@ -36,6 +36,11 @@ def prefix_service(short: str, _part: str, text: str) -> str:
     return f"service {short}: {text}"
 
 
+def parse_environment(entries: Sequence[str] | None) -> dict[str, str]:
+    """Return the values of a spec's variables, by name."""
+    return dict(entry.replace(BRACES, "{{").partition("=")[::2] for entry in entries or [])
+
+
 class Step(TypedDict):
     """What a deployment must know about a service, beyond its options."""
 

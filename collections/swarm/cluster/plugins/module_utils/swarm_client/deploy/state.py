@@ -15,6 +15,7 @@ LEVEL = 4
 """The feature level with kept folders, project folders, and tasks that follow Compose."""
 BUILDS = "swarm-build/"
 SLOT = re.compile(r"\{\{\s*\.Task\.Slot\s*\}\}")
+SERVICE_NAME = re.compile(r"\{\{\s*\.Service\.Name\s*\}\}")
 FILES, NO_FILES = "swarm.volumes.files", "none"
 """On the mount of a merged folder: the image with its files. The agent's model/volume/merged_folders.py explains it."""
 
@@ -130,6 +131,10 @@ class State:
     def find_spec(self, short: str) -> Json | None:
         """Return a service's present spec."""
         return (self.find_service(short) or {}).get("Spec")
+
+    def find_last_spec(self, short: str) -> Json | None:
+        """Return a service's present spec, or the one that it had before `down`."""
+        return self.find_spec(short) or read(self.departed.get(self.to_full_name(short)), "Spec")
 
     def list_tasks(self, service: Json) -> list[Json]:
         """Return a service's tasks, with their history."""

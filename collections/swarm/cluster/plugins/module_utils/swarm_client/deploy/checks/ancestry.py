@@ -12,6 +12,7 @@ from ...resources import repositories
 from ...resources.origins import Entry, Lineage, Origin
 from ...rules.findings import Finding, Kind, Severity
 from ..changes import Plan
+from ..graphs import collect_reachable
 from ..state import State
 
 OLDER = Kind(
@@ -100,12 +101,7 @@ class _Commit:
 
     def _collect_ancestors(self, commit: str) -> set[str]:
         """Return the commit and all its known ancestors."""
-        reached, due = {commit}, [commit]
-        while due:
-            found = self._ancestors.get(due.pop(), set()) - reached
-            reached |= found
-            due += found
-        return reached
+        return collect_reachable([commit], lambda it: self._ancestors.get(it, ()))
 
     def follows(self, commit: str) -> bool:
         """Return whether our commit is known to descend from `commit`."""

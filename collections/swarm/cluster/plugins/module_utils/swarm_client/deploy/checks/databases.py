@@ -21,7 +21,7 @@ from ..changes import DeclareService, Plan
 from ..data import postgres
 from ..data.folder_reading import find_host
 from ..data.postgres import ImageFacts
-from ..desired import Locate
+from ..desired import Locate, parse_environment
 from ..state import State
 
 DATABASE = Kind(
@@ -77,7 +77,7 @@ def _judge_service(
 
 def _list_inputs(spec: Json) -> list[object]:
     """Return the parts of a spec that choose a server and its data."""
-    variables = postgres.parse_variables(read(spec, "TaskTemplate.ContainerSpec.Env"))
+    variables = parse_environment(read(spec, "TaskTemplate.ContainerSpec.Env"))
     return [read(spec, IMAGE), variables.get("PGDATA"), postgres.locate_mounts(spec)]
 
 

@@ -37,8 +37,7 @@ def _find_lost_values(desired: Desired, state: State, plan: Plan) -> set[str]:
     """Return the texts that a service's spec would lose, and the stack's volumes that a new one may replace."""
     lost: set[str] = set()
     for change in plan.services.values():
-        deployed = change.current or state.departed.get(change.name) or {}
-        lost |= set(_list_texts(deployed.get("Spec"))) - set(_list_texts(change.spec))
+        lost |= set(_list_texts(state.find_last_spec(change.short))) - set(_list_texts(change.spec))
     new = [change.spec for change in plan.services.values() if not change.current and change.name not in state.departed]
     mounted = {mount.get("Source") for spec in new for mount in list_mounts(spec)} - {None}
     own = {volume["Name"] for volume in state.volumes if volume.get("Stack") == desired.name}

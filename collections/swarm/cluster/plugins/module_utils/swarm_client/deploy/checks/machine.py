@@ -16,7 +16,7 @@ from ...resources.inputs import CHECKOUT, ENVIRONMENT, NOWHERE, OPTION, PROJECT,
 from ...resources.origins import Entry, Origin
 from ...rules.findings import Finding, Kind, Severity
 from ...rules.words import join_names
-from ..changes import Plan, Remove
+from ..changes import Plan
 from ..data.gaps import MISSING
 from ..desired import Desired
 from ..state import State
@@ -93,7 +93,7 @@ def _describe_entry(entry: Entry) -> str:
 
 def _compare_files(origin: Origin, state: State, plan: Plan) -> Iterator[Finding]:
     """Yield each compose file that only one of two deployments reads."""
-    removed = [state.to_short_name(it.name) for it in plan.changes if isinstance(it, Remove) and it.kind == "service"]
+    removed = map(state.to_short_name, plan.removed_services)
     for entry in (find_entry(state, short) for short in (*plan.services, *removed)):
         if entry.inputs:
             yield from _compare_files_with(entry, origin)

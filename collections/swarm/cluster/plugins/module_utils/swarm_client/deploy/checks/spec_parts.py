@@ -10,7 +10,7 @@ from ...api.answers import Json
 from ...resources import blobs
 from ...resources.patch import labels_of, read
 from ..changes import CreateBlob, DeclareService, Plan
-from ..desired import BRACES
+from ..desired import parse_environment
 from ..state import State, list_mounts
 
 Parts = dict[str, str]
@@ -97,9 +97,7 @@ def read_settings(spec: Json) -> Parts:
     addresses = [labels.get(f"swarm.publish.{name}") for name in ("ports", "addresses")]
     parts["ports"] = _spell_value([read(spec, "EndpointSpec.Ports"), *addresses])
     parts |= {f"label {name}": text for name, text in labels.items()}
-    for entry in read(spec, f"{_CONTAINER}.Env") or []:
-        name, _sign, value = entry.replace(BRACES, "{{").partition("=")
-        parts[f"variable {name}"] = value
+    parts |= {f"variable {name}": value for name, value in parse_environment(read(spec, f"{_CONTAINER}.Env")).items()}
     for mount in list_mounts(spec):
         folder = (read(mount, "VolumeOptions.Labels") or {}).get("swarm.volumes.path")
         parts[f"mount at {mount['Target']}"] = folder or mount.get("Source", "")

@@ -12,7 +12,7 @@ from ...resources.patch import read
 from ...resources.stack_variables import Variables
 from ...rules.findings import Finding, Kind, Severity
 from ..changes import DeclareService, Plan
-from ..desired import BRACES, STAND_IN_HEADER, Desired
+from ..desired import STAND_IN_HEADER, Desired, parse_environment
 from .spec_parts import read_settings
 
 OLD_VALUE = Kind(
@@ -43,11 +43,6 @@ def review_variables(desired: Desired, plan: Plan) -> None:
 
 def _read_environment(spec: Json) -> dict[str, str]:
     return parse_environment(read(spec, f"{_CONTAINER}.Env"))
-
-
-def parse_environment(entries: list[str] | None) -> dict[str, str]:
-    """Return the values of a spec's variables, by name."""
-    return dict(entry.replace(BRACES, "{{").partition("=")[::2] for entry in entries or [])
 
 
 def hide_values(plan: Plan, values: Mapping[str, str]) -> None:

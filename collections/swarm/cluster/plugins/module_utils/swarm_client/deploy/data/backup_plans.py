@@ -6,8 +6,6 @@ service is updated first if it can be: a deployment that fixes its backup labels
 
 from __future__ import annotations
 
-import graphlib
-import re
 from collections.abc import Iterator, Mapping, Sequence
 
 from ...api.answers import Json
@@ -20,7 +18,8 @@ from ...rules.findings import Finding, Kind, Severity
 from ...rules.words import format_stamp
 from ..changes import INVALID, BackUp, DeclareService, Plan
 from ..desired import Desired
-from ..state import SLOT, State, list_mounts
+from ..graphs import Needs, add_waits
+from ..state import SERVICE_NAME, SLOT, State, list_mounts
 from .kept_folders import FOLDER
 from .project_folders import read_mount_labels
 
@@ -28,11 +27,8 @@ BACKUPS = Kind("backups", Severity.WARNING, "the service", "Backups may fail, be
 BEFORE, REPOSITORY = "swarm.backup.before", "swarm.backup.repository"
 COMMAND, _TARGETS = "swarm.backup.command", "swarm.backup.volumes"
 _KEEP = "swarm.backup.keep"
-_SERVICE = re.compile(r"\{\{\s*\.Service\.Name\s*\}\}")
 _SCALE = "swarm docker service scale"
 ID = 8  # characters of a backup's id that are shown, as in restic
-
-Needs = dict[str, dict[str, str]]
 
 
 def plan_backups(
@@ -50,7 +46,7 @@ def plan_backups(
         due = tuple(name for name in named if name in declared and _starts_tasks(declared[name]))
         if not due:
             continue
-        ordered = _add_waits(short, due, needs) if short in declared else needs
+        ordered = add_waits(needs, due, short) if short in declared else needs
         names = _list_volumes_with_data(short, spec, state, plan, is_first=ordered is not None)
         if not names:
             plan.notes.append(f"No backup is made before {', '.join(due)}, because {short} has no data yet.")
@@ -111,16 +107,6 @@ def _starts_tasks(change: DeclareService) -> bool:
     return any(read(change.spec, part) != read(change.current, f"Spec.{part}") for part in ("TaskTemplate", "Mode"))
 
 
-def _add_waits(short: str, due: tuple[str, ...], needs: Needs) -> Needs | None:
-    """Return `needs` with the due services waiting for this service, or None if that makes a cycle."""
-    trial = needs | {name: needs[name] | {short: "healthy"} for name in due}
-    try:
-        graphlib.TopologicalSorter(trial).prepare()
-    except graphlib.CycleError:
-        return None
-    return trial
-
-
 def _list_volumes_with_data(short: str, spec: Json, state: State, plan: Plan, is_first: bool) -> tuple[str, ...]:
     """Return the service's volumes that its backups cover, unless they are about to begin empty."""
     managed = {volume["Name"] for volume in state.volumes}
@@ -139,12 +125,12 @@ def list_covered(spec: Json) -> Iterator[str]:
     elif COMMAND in labels:
         mounts = [it for it in mounts if FOLDER not in read_mount_labels(it)] or mounts
     for slot in range(1, (read(spec, "Mode.Replicated.Replicas") or 1) + 1):
-        yield from (SLOT.sub(str(slot), _SERVICE.sub(spec["Name"], it["Source"])) for it in mounts)
+        yield from (SLOT.sub(str(slot), SERVICE_NAME.sub(spec["Name"], it["Source"])) for it in mounts)
 
 
 def _has_backups(short: str, names: tuple[str, ...], state: State) -> bool:
     """Return whether the cluster can back the volumes up as it is now. It remembers the labels of a removed service."""
-    spec = state.find_spec(short) or read(state.departed.get(state.to_full_name(short)), "Spec") or {}
+    spec = state.find_last_spec(short) or {}
     managed = {volume["Name"] for volume in state.volumes}
     return REPOSITORY in labels_of(spec) and managed.issuperset(names)
 

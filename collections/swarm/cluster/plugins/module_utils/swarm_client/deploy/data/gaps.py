@@ -56,15 +56,10 @@ def _is_committed(gap: Gap, state: State, origin: Origin) -> bool:
     return origin.is_clean and not gap["is_odd"] and sources == {inputs.PROJECT}
 
 
-def _find_former_spec(short: str, state: State) -> Json | None:
-    """Return a service's present spec, or the one that it had before `down`."""
-    return state.find_spec(short) or read(state.departed.get(state.to_full_name(short)), "Spec")
-
-
 def _replaces_files(gap: Gap, state: State, plan: Plan) -> bool:
     if (change := plan.services.get(gap["service"])) is None:
         return False
-    former = _find_former_spec(gap["service"], state)
+    former = state.find_last_spec(gap["service"])
     before, after = _list_file_versions(former, gap["target"]), _list_file_versions(change.spec, gap["target"])
     for mount in (it for it in list_mounts(change.spec) if it["Target"] == gap["target"]):
         if (files := state.volume_files.get(mount.get("Source", ""))) and files.version:  # it outlasts its services
@@ -98,7 +93,7 @@ def _reject_empty_successors(desired: Desired, state: State) -> Iterator[Finding
     for short, given in desired.services.items():
         former = [
             it
-            for it in list_mounts(_find_former_spec(short, state))
+            for it in list_mounts(state.find_last_spec(short))
             if not it.get("ReadOnly") or PATH in read_mount_labels(it)
         ]
         before = {mount["Target"]: _locate_mount(mount) for mount in former}

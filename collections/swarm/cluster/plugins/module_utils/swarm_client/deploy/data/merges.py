@@ -18,6 +18,7 @@ from ...api.answers import Json
 from ...rules.findings import Finding, Kind, Severity
 from ..changes import NO_DATA, Plan
 from ..desired import Desired, Options, ProjectFolder
+from ..graphs import collect_reachable
 from ..state import FILES, NO_FILES, Donor, State, VolumeFiles, list_mounts, name_repository
 from .kept_folders import FOLDER, clean_path
 from .project_folders import (
@@ -94,13 +95,8 @@ def _list_candidates(folder: ProjectFolder, desired: Desired, state: State) -> I
 
 
 def _collect_dependencies(short: str, desired: Desired) -> set[str]:
-    found: set[str] = set()
-    waiting = [short]
-    while waiting:
-        new = desired.steps[waiting.pop()]["after"].keys() - found
-        found |= new
-        waiting += [it for it in new if it in desired.steps]
-    return found
+    needs = {name: step["after"] for name, step in desired.steps.items()}
+    return collect_reachable(needs[short], lambda it: needs.get(it, ()))
 
 
 def add_donor_waits(desired: Desired, state: State) -> dict[str, dict[str, str]]:

@@ -7,13 +7,15 @@ It creates an empty database if that folder has no file PG_VERSION, and exits if
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 from ...api.answers import Json
 from ...resources.patch import read
-from ..state import SLOT, list_mounts
+from ..desired import parse_environment
+from ..state import SERVICE_NAME, SLOT, list_mounts
 from .kept_folders import clean_path, name_kept_volume
+from .writes import is_inside
 
 HOME = "/var/lib/postgresql"
 _NEW_LAYOUT = 18
@@ -22,7 +24,6 @@ _KNOWN_TAG = re.compile(
     r"(?:docker\.io/)?(?:(?:library/)?postgres:|postgis/postgis:|pgvector/pgvector:(?:[0-9.]+-)?pg)"
     r"([1-9][0-9]|9\.[0-6])(?![0-9])"
 )
-_SERVICE = re.compile(r"\{\{\s*\.Service\.Name\s*\}\}")
 
 ReadVolume = Callable[[str], "dict[str, str] | None"]
 """Returns the version of each data folder in a volume by its path, or None if the volume cannot be read."""
@@ -70,16 +71,11 @@ def guess_image(reference: str) -> ImageFacts | None:
     return ImageFacts([f"PG_MAJOR={major}", f"PGDATA={HOME}/data"], [f"{HOME}/data"])
 
 
-def parse_variables(entries: Iterable[str] | None) -> dict[str, str]:
-    """Return the values of NAME=VALUE entries by name."""
-    return {entry.partition("=")[0]: entry.partition("=")[2] for entry in entries or ()}
-
-
 def locate_mounts(spec: Json) -> dict[str, Place | None]:
     """Return the first replica's mounts by target. One that keeps no write has no place."""
     places: dict[str, Place | None] = {}
     for mount in list_mounts(spec):
-        source = _SERVICE.sub(spec["Name"], SLOT.sub("1", mount.get("Source", "")))
+        source = SERVICE_NAME.sub(spec["Name"], SLOT.sub("1", mount.get("Source", "")))
         kind = mount.get("Type") if source and not mount.get("ReadOnly") else None
         place = None
         if kind == "volume":
@@ -90,23 +86,19 @@ def locate_mounts(spec: Json) -> dict[str, Place | None]:
     return places
 
 
-def _is_within(path: str, folder: str) -> bool:
-    return f"{path}/".startswith(f"{folder}/")
-
-
 def describe_server(spec: Json, image: ImageFacts, will_keep_folders: bool = False) -> Server | None:
     """Return None unless the image is PostgreSQL. With `will_keep_folders`, the spec does not have the mounts for the
     image's VOLUMEs yet, because the image must be pulled first."""
-    container, of_image = read(spec, "TaskTemplate.ContainerSpec"), parse_variables(image.variables)
+    container, of_image = read(spec, "TaskTemplate.ContainerSpec"), parse_environment(image.variables)
     major = of_image.get("PG_MAJOR", "")
-    folder = parse_variables(container.get("Env")).get("PGDATA") or of_image.get("PGDATA")
+    folder = parse_environment(container.get("Env")).get("PGDATA") or of_image.get("PGDATA")
     if not folder or not _MAJOR.fullmatch(major):
         return None
     folder, mounts, place = clean_path(folder), locate_mounts(spec), None
     for declared in map(clean_path, image.folders):  # a VOLUME hides a mount at the folder above it
         kept = Place(name_kept_volume(spec["Name"], declared, "1"), "/")
         mounts.setdefault(declared, kept if will_keep_folders else None)
-    target = max((it for it in mounts if _is_within(folder, it)), key=len, default="")
+    target = max((it for it in mounts if is_inside(folder, it)), key=len, default="")
     if mounted := mounts.get(target):
         place = Place(mounted.volume, clean_path(mounted.path + folder.removeprefix(target)))
     program = (container.get("Args") or ["postgres"])[0]
@@ -118,7 +110,7 @@ def find_databases(old: Server | None, new: Server, specs: list[Json], read_volu
     """Return the versions of the databases that the service has or would get. `specs` are those of both servers."""
     places = [old.place if old else None, new.place]
     for spec in specs:
-        places += [place for target, place in locate_mounts(spec).items() if _is_within(target, HOME)]
+        places += [place for target, place in locate_mounts(spec).items() if is_inside(target, HOME)]
     found = {}
     for volume in dict.fromkeys(place.volume for place in places if place):
         folders = read_volume(volume)

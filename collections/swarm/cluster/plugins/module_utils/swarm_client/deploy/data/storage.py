@@ -6,7 +6,6 @@ take the volume to a host where the others may not run, or an unlabelled one wou
 
 from __future__ import annotations
 
-import re
 from collections.abc import Container
 from dataclasses import dataclass, field, replace
 
@@ -15,13 +14,12 @@ from ...resources.patch import read
 from ...resources.volumes import LABEL, LOCAL, MANAGED, SHARED
 from ...rules.findings import Finding, Kind, Severity
 from ..desired import Step
-from ..state import SLOT
+from ..state import SERVICE_NAME, SLOT
 from .kept_folders import Folders
 from .project_folders import is_data
 
 UNMANAGED = Kind("unmanaged", Severity.WARNING, "the service", "The cluster does not keep its data with its tasks.")
 ON_HOST = "node.hostname=="
-_SERVICE = re.compile(r"\{\{\s*\.Service\.Name\s*\}\}")
 
 
 @dataclass(frozen=True)
@@ -45,7 +43,7 @@ class User:
         """Read a translated service. `current` is its present spec."""
         return cls(
             name=name,
-            volumes=tuple(_SERVICE.sub(full_name, source) for source in step["volumes"]),
+            volumes=tuple(SERVICE_NAME.sub(full_name, source) for source in step["volumes"]),
             mode=params["mode"],
             replicas=params.get("replicas") or 1,
             label=params["labels"].get(LABEL, ""),
@@ -169,7 +167,7 @@ def plan_adoptions(users: list[User], specs: dict[str, Json], owners: dict[str, 
     for user in (user for user in users if user.name in specs):
         spec = specs[user.name]
         mounts = read(spec, "TaskTemplate.ContainerSpec.Mounts") or []
-        sources = {_SERVICE.sub(spec["Name"], mount.get("Source", "")) for mount in mounts}
+        sources = {SERVICE_NAME.sub(spec["Name"], mount.get("Source", "")) for mount in mounts}
         for name in replace(user, volumes=tuple(sources.intersection(user.volumes))).names:
             hosts.setdefault(name, set()).add(read_fixed_host(spec))
     return {

@@ -9,7 +9,7 @@ from collections.abc import Iterator, Mapping
 from ...api.answers import Json
 from ...resources.patch import read
 from ...rules.findings import Finding, Kind, Severity
-from ..changes import DeclareService, Plan, Remove
+from ..changes import DeclareService, Plan
 from ..state import State, list_mounts
 from .kept_folders import FOLDER, SCRATCH, clean_path
 from .project_folders import CONTENT, MERGED, read_mount_labels
@@ -53,8 +53,7 @@ def _ends_tasks(change: DeclareService) -> bool:
 
 def check_writes(state: State, plan: Plan) -> Iterator[Finding]:
     """Say for each service which of the state's `written` files the plan would drop, and how to keep them."""
-    ending = {it.name for it in plan.changes if isinstance(it, Remove) and it.kind == "service"}
-    ending |= {it.name for it in plan.services.values() if _ends_tasks(it)}
+    ending = plan.removed_services.keys() | {it.name for it in plan.services.values() if _ends_tasks(it)}
     takeovers = {state.to_full_name(it.donor.service) for it in state.volume_files.values() if it.donor}
     for name in sorted(ending & state.services.keys()) if state.written else ():
         if text := describe_loss(name, state.list_tasks(state.services[name]), state.written, name in takeovers):

@@ -12,11 +12,10 @@ from ...rules.findings import Finding, Kind, Severity
 from ...rules.words import join_names
 from ..changes import CreateNetwork, Plan
 from ..checks.hosts_in_use import list_publications
-from ..checks.variables import parse_environment
 from ..data.kept_folders import FOLDER
 from ..data.project_folders import PATH, read_mount_labels
 from ..data.storage import read_fixed_host
-from ..desired import BRACES, Desired, Options
+from ..desired import BRACES, Desired, Options, parse_environment
 from ..state import SLOT, State, list_mounts
 from .mounts import DataPlan, is_part_of, list_sent_files
 from .project import PROJECT, Container, Files, Project

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import graphlib
 import itertools
 from collections.abc import Iterator
 
@@ -26,6 +25,7 @@ from ..checks import ownership
 from ..data import backup_plans, gaps, kept_folders, merges, project_folders, storage, writes
 from ..data.kept_folders import Folders
 from ..desired import Desired, Options
+from ..graphs import Needs, add_waits, sort_needs
 from ..state import LEVEL, Image, State, list_mounts
 from ..traffic import guards, public_ports, route_moves
 from . import hosts
@@ -102,7 +102,7 @@ def _review_strays(desired: Desired, state: State, plan: Plan) -> None:
     A service that already mounts this host path may have data there, so it keeps the path with a warning."""
     for stray in desired.strays:
         short, source, relative = stray["service"], stray["source"], stray["relative"]
-        spec = state.find_spec(short) or read(state.departed.get(desired.to_full_name(short)), "Spec")
+        spec = state.find_last_spec(short)
         fact = f"{stray['place']}: $PWD gives {source}, which is outside the project's folder"
         advice = f"To send this machine's files, write {relative}. For a path on the hosts, write it without $PWD."
         if any((mount.get("Type"), mount.get("Source")) == ("bind", source) for mount in list_mounts(spec)):
@@ -167,20 +167,15 @@ def _plan_storage(desired: Desired, state: State, untouched: set[str], plan: Pla
     return found
 
 
-def order_services(needs: dict[str, dict[str, str]], declared: dict[str, DeclareService]) -> dict[str, dict[str, str]]:
+def order_services(needs: Needs, declared: dict[str, DeclareService]) -> Needs:
     """Return the dependencies of each service, in the order in which the services start.
 
     A service also waits for a service that hands a port or a route over to it. If that would make a cycle, the
     cluster's check names the port."""
     for giver, taker in itertools.permutations(declared.values(), 2):
         if giver.current and frees_claim(giver.current["Spec"], giver.spec, taker.spec):
-            trial = {**needs, taker.short: {**needs[taker.short], giver.short: "healthy"}}
-            try:
-                graphlib.TopologicalSorter(trial).prepare()
-            except graphlib.CycleError:
-                continue
-            needs = trial
-    return {short: needs[short] for short in graphlib.TopologicalSorter(needs).static_order()}
+            needs = add_waits(needs, [taker.short], giver.short) or needs
+    return sort_needs(needs)
 
 
 def add_services(declared: list[DeclareService], orphans: dict[str, Json], options: Options, plan: Plan) -> None:

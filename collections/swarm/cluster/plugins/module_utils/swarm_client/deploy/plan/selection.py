@@ -6,7 +6,7 @@ waits for them. The deployment is refused if it would change a service that is n
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 
 from ...api.answers import Json
@@ -19,6 +19,7 @@ from ..changes import Plan
 from ..data.backup_plans import list_backup_triggers
 from ..data.project_folders import PATH
 from ..desired import Desired, Step
+from ..graphs import collect_reachable
 from ..state import FILES, State, list_mounts
 
 PARTIAL = Kind("partial", Severity.ERROR, "the other service", "The named services cannot be deployed alone.")
@@ -39,7 +40,7 @@ def select_services(whole: Desired, names: Sequence[str], no_deps: bool = False,
             raise ClientError(f"the project has no service {name!r}; it has {', '.join(whole.services)}")
     if not named or set(named) == set(whole.services):
         return whole
-    chosen = set(named) if no_deps else _collect_reachable_names(named, lambda short: whole.steps[short]["after"])
+    chosen = set(named) if no_deps else collect_reachable(named, lambda short: whole.steps[short]["after"])
     services = {short: given for short, given in whole.services.items() if short in chosen}
     steps = {short: _limit_dependencies(chosen, whole.steps[short]) for short in services}
     mounts = [mount for given in services.values() for mount in given["mounts"]]
@@ -63,15 +64,6 @@ def select_services(whole: Desired, names: Sequence[str], no_deps: bool = False,
     )
 
 
-def _collect_reachable_names(first: Iterable[str], following: Callable[[str], Iterable[str]]) -> set[str]:
-    reached, due = set(first), list(first)
-    while due:
-        found = set(following(due.pop())) - reached
-        reached |= found
-        due += found
-    return reached
-
-
 def _limit_dependencies(chosen: set[str], step: Step) -> Step:
     narrow = step.copy()
     narrow["after"] = {short: condition for short, condition in step["after"].items() if short in chosen}
@@ -83,9 +75,7 @@ def _collect_digests(whole: Desired, steps: Iterable[Step], mounts: list[Json]) 
     used = [step["build"] for step in steps]
     for mount in mounts:
         used += [mount.get("source"), mount.get("labels", {}).get(FILES)]
-    return _collect_reachable_names(
-        [it for it in whole.builds if it in used], lambda digest: whole.builds[digest]["bases"]
-    )
+    return collect_reachable([it for it in whole.builds if it in used], lambda digest: whole.builds[digest]["bases"])
 
 
 def _select_used_blobs(whole: Desired, kind: str, services: Iterable[Json]) -> dict[str, Json]:

@@ -13,7 +13,7 @@ from ...resources.patch import labels_of
 from ...resources.routes import HOST_LABEL, split_label
 from ...resources.stack_successors import is_in_the_way
 from ...rules.findings import Finding, Kind, Severity
-from ..changes import LOW_LEVEL, DeclareService, Plan, Remove
+from ..changes import LOW_LEVEL, DeclareService, Plan
 from ..state import State
 
 OPEN = Kind(
@@ -48,7 +48,7 @@ def warn_of_older_agents(state: State, plan: Plan) -> list[Finding]:
         return []
     specs = {name: service["Spec"] for name, service in state.services.items()}
     specs |= {change.name: change.spec for change in plan.services.values()}
-    leaving = {it.name for it in plan.changes if isinstance(it, Remove) and it.kind == "service"}
+    leaving = plan.removed_services
     guarded = [name for name, spec in specs.items() if name not in leaving and any(build_guard_table(spec).values())]
     stripping = [name for name in guarded if _strips_path(specs[name]) and len(build_guard_table(specs[name])) > 1]
     facts = {
@@ -114,8 +114,7 @@ def get_present_spec(change: DeclareService) -> Json:
 
 def _find_former_spec(change: DeclareService, plan: Plan) -> Json:
     """Return the service's present spec, or that of the service whose place it takes."""
-    removed = (it.found["Spec"] for it in plan.changes if isinstance(it, Remove) and it.kind == "service")
-    replaced = (spec for spec in removed if is_in_the_way(spec, change.spec))
+    replaced = (spec for spec in plan.removed_services.values() if is_in_the_way(spec, change.spec))
     return get_present_spec(change) or next(replaced, {})
 
 

@@ -7,7 +7,6 @@ still checks the plan in the usual order, which shows each real conflict.
 
 from __future__ import annotations
 
-import graphlib
 import itertools
 from dataclasses import replace
 from typing import NamedTuple
@@ -17,13 +16,12 @@ from ...resources.patch import labels_of
 from ...resources.routes import read_route_claims
 from ...resources.stack_successors import frees_claim, is_in_the_way
 from ..changes import DeclareService, Plan, Remove
+from ..graphs import Needs, add_waits, sort_needs
 from ..state import State
 from .guards import OPEN, build_guard_table, find_guards, get_present_spec
 
 LEVEL = 5
 """The feature level at which two services of a stack may claim one route."""
-
-Needs = dict[str, dict[str, str]]
 
 
 class _Giver(NamedTuple):
@@ -38,9 +36,7 @@ def review_route_moves(wanted: Needs | None, state: State, plan: Plan) -> None:
     """Order the moves, and warn about those that leave a path open. `wanted` has the waits that the files ask for; None
     if the services cannot wait."""
     givers = [_Giver(it.name, get_present_spec(it), it.spec) for it in plan.services.values()]
-    givers += [
-        _Giver(it.name, it.found["Spec"], {}) for it in plan.changes if isinstance(it, Remove) and it.kind == "service"
-    ]
+    givers += [_Giver(name, spec, {}) for name, spec in plan.removed_services.items()]
     guarded = [giver for giver in givers if any(build_guard_table(giver.before).values())]
     for giver, short in itertools.product(guarded, plan.services):
         taker = plan.services[short]
@@ -73,14 +69,10 @@ def _let_taker_go_first(giver: _Giver, taker: DeclareService, wanted: Needs, sta
     if short in wanted[taker.short] or _frees_more(giver, taker.spec) or (is_shared and state.level < LEVEL):
         return False
     if giver.after:
-        trial = plan.needs | {
-            taker.short: {name: it for name, it in plan.needs[taker.short].items() if name != short},
-            short: plan.needs[short] | {taker.short: "healthy"},
-        }
-        try:
-            plan.needs = {name: trial[name] for name in graphlib.TopologicalSorter(trial).static_order()}
-        except graphlib.CycleError:
+        freed = {name: it for name, it in plan.needs[taker.short].items() if name != short}
+        if not (needs := add_waits(plan.needs | {taker.short: freed}, [short], taker.short)):
             return False
+        plan.needs = sort_needs(needs)
     for position, change in enumerate(plan.changes):
         if isinstance(change, Remove) and change.kind == "service" and change.name == giver.name:
             if set(change.successors) - {taker.short}:

@@ -1,0 +1,35 @@
+"""Orders and follows dependencies. No I/O."""
+
+from __future__ import annotations
+
+import graphlib
+from collections.abc import Callable, Iterable
+
+Needs = dict[str, dict[str, str]]
+"""By service: its dependencies, each with its condition."""
+
+
+def sort_needs(needs: Needs) -> Needs:
+    """Return the services in the order in which they start."""
+    return {short: needs[short] for short in graphlib.TopologicalSorter(needs).static_order()}
+
+
+def add_waits(needs: Needs, waiting: Iterable[str], awaited: str) -> Needs | None:
+    """Return `needs` with these services waiting until another one is healthy; None if that makes a cycle."""
+    extended = needs | {short: needs[short] | {awaited: "healthy"} for short in waiting}
+    try:
+        graphlib.TopologicalSorter(extended).prepare()
+    except graphlib.CycleError:
+        return None
+    return extended
+
+
+def collect_reachable(first: Iterable[str], following: Callable[[str], Iterable[str]]) -> set[str]:
+    """Return the first names, and all that follow them directly or through others."""
+    reached = set(first)
+    due = list(reached)
+    while due:
+        found = set(following(due.pop())) - reached
+        reached |= found
+        due += found
+    return reached

@@ -150,7 +150,8 @@ def program(tmp_path: Path) -> Path:
 
 
 def test_the_login_program_sends_the_id_and_copies_bytes_past_the_end_of_its_input(program: Path) -> None:
-    data, given, answer = os.urandom(1 << 20), program.with_name("in"), program.with_name("out")
+    data = b"POST" + os.urandom(1 << 20)  # a leading zero byte would mean sftp
+    given, answer = program.with_name("in"), program.with_name("out")
     given.write_bytes(data)
     with (
         socket.create_server(str(program.with_name("access.sock")), family=socket.AF_UNIX) as agent,

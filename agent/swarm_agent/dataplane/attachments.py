@@ -35,7 +35,7 @@ from swarm_agent.model.objects import Network, Task, TaskStatus
 from swarm_agent.model.session import Assignments, TaskStatusUpdate
 from swarm_agent.model.states import TaskState
 from swarm_agent.system.background import end, spawn
-from swarm_agent.system.engine import EngineError, EngineRefusal
+from swarm_agent.system.engine import EngineError, suppress_refusal
 from swarm_agent.worker.engine_calls import Container, Engine
 
 from . import container_names
@@ -225,12 +225,9 @@ class Attachments(BackgroundLoop):
         container_id = _container_id(task)
         if not container_id:
             return None  # the request ended before there was a container
-        try:
+        with suppress_refusal(404):
             return await self._engine.inspect(container_id)
-        except EngineRefusal as error:
-            if error.status == 404:
-                return None
-            raise
+        return None
 
     async def _publish(self, task: Task, row: EndpointRow) -> None:
         if self._rows.get(task.id) != row:

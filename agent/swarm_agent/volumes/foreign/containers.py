@@ -10,7 +10,7 @@ import msgspec
 
 from swarm_agent.model.host.survey import BoundPort, ForeignContainer, ForeignMount
 from swarm_agent.model.service.container_labels import OWN_LABEL
-from swarm_agent.system.engine import EngineHttp, EngineRefusal
+from swarm_agent.system.engine import EngineHttp, suppress_refusal
 from swarm_agent.system.listeners import normalize_address
 from swarm_agent.volumes.engine_volumes import TASK_ID_LABEL
 
@@ -186,9 +186,6 @@ async def _has_networks(engine: EngineHttp, found: dict[str, Any]) -> bool:
 
 
 async def _find(engine: EngineHttp, path: str) -> dict[str, Any] | None:
-    try:
+    with suppress_refusal(404):
         return await engine.get(dict[str, Any], path)
-    except EngineRefusal as error:
-        if error.status != 404:
-            raise
-        return None
+    return None

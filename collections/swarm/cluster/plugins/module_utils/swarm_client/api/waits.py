@@ -4,16 +4,12 @@ from __future__ import annotations
 
 import contextlib
 import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 
-Tell = Callable[[str], None]
-"""Shows one line."""
+from .polling import Tell
+
 PATIENCE = 2.0
 """Seconds after which a wait shows its progress line."""
-
-
-def tell_nobody(_text: str) -> None:
-    """Discard a progress line. An Ansible module must print nothing."""
 
 
 @contextlib.contextmanager

@@ -16,9 +16,9 @@ from typing import Protocol
 from ..api.answers import Json
 from ..api.client import Client
 from ..api.errors import ClientError
-from ..api.polling import poll
+from ..api.polling import Tell, ignore, poll
 from ..api.reading import Access
-from ..api.waits import Tell, explain_wait, tell_nobody
+from ..api.waits import explain_wait
 from ..resources import history, logs, repositories, volumes
 from ..resources.origins import Lineage, Origin
 from ..resources.routes import HOST_LABEL, read_routes
@@ -113,7 +113,7 @@ class Deployment:
             self.outcome.warnings += read_route_warnings(self._client, plan, unchanged)
         return plan
 
-    def run(self, frontend: Frontend, tell: Tell = tell_nobody) -> None:
+    def run(self, frontend: Frontend, tell: Tell = ignore) -> None:
         """Deploy, and wait as the options say. `tell` gets a line for each long wait that is not a service's."""
         with hold_lock(self._client, self._desired.name, self._options.timeout, frontend.show_lock_holder) as lock:
             self._require_same_variables()
@@ -385,7 +385,7 @@ class Deployment:
             )
 
 
-def await_urls(client: Client, routed: set[str], wait: bool = True, tell: Tell = tell_nobody) -> list[Json]:
+def await_urls(client: Client, routed: set[str], wait: bool = True, tell: Tell = ignore) -> list[Json]:
     """Return the URLs of these services once the routers have their guards and certificates, or at the timeout."""
     with explain_wait(tell, "Waiting for the routes and their certificates."):
         return _await_items(lambda: list_urls(read_routes(client)["Routes"], routed), "state", "pending", wait)

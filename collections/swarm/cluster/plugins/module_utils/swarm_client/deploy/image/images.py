@@ -21,7 +21,8 @@ from typing import TypeVar
 from ...api.answers import Json
 from ...api.client import Client
 from ...api.errors import ApiError, ClientError, Unreachable
-from ...api.waits import Tell, explain_wait, tell_nobody
+from ...api.polling import Tell, ignore
+from ...api.waits import explain_wait
 from ...resources.image_copies import list_image_hosts
 from ...resources.patch import read
 from ...resources.service import IMAGE
@@ -162,7 +163,7 @@ class BuiltImages:
         hosts = list_image_hosts(self._client, name)
         return next(({"Id": host["ID"]} for host in hosts if host.get("ID") in ids), None)
 
-    def build(self, builder: Builder, tell: Tell = tell_nobody) -> None:
+    def build(self, builder: Builder, tell: Tell = ignore) -> None:
         """Build the missing images, each after its bases, and give all local ones their names. The note about the last
         build may still be under way; see `await_note`."""
         if self.found:

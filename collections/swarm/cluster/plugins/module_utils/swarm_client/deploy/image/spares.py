@@ -8,13 +8,14 @@ from functools import cache
 from ...api.answers import Json
 from ...api.client import Client
 from ...api.errors import ClientError
-from ...api.waits import PATIENCE, Tell, tell_nobody
+from ...api.polling import Tell, ignore
+from ...api.waits import PATIENCE
 from ...resources import image_copies
 from ..state import LEVEL, State
 
 
 def await_spares(
-    client: Client, state: State, timeout: float, built: Collection[str] = (), tell: Tell = tell_nobody
+    client: Client, state: State, timeout: float, built: Collection[str] = (), tell: Tell = ignore
 ) -> list[str]:
     """Wait for the spare copies, and return warnings about impossible ones. `built`: the ids of this run's builds.
     Raises ClientError if a copy is still under way after `timeout` seconds."""

@@ -16,7 +16,7 @@ from dataclasses import dataclass, replace
 
 from ...api.client import Client
 from ...api.errors import ClientError
-from ...api.waits import Tell
+from ...api.polling import Tell
 from ...resources import image_copies, volume_changes
 from ..changes import Plan
 from ..desired import Desired, Options

@@ -8,7 +8,8 @@ from collections.abc import Iterator
 
 from ...api.answers import Json
 from ...api.errors import ApiError, ClientError
-from ...api.waits import Tell, explain_wait
+from ...api.polling import Tell
+from ...api.waits import explain_wait
 from ...resources.patch import read
 from ...resources.registry_logins import parse_registry
 from ...resources.service import IMAGE, PLATFORMS, Services, platforms_of

@@ -9,7 +9,8 @@ from dataclasses import replace
 from ...api.answers import Json
 from ...api.client import Client
 from ...api.errors import ClientError
-from ...api.waits import Tell, explain_wait, tell_nobody
+from ...api.polling import Tell, ignore
+from ...api.waits import explain_wait
 from ...resources.patch import read
 from ...resources.rollout import Stability
 from .. import progress
@@ -77,7 +78,7 @@ class Rollout:
         self.services: dict[str, Json] = {}
         self.addresses: list[Json] = []
 
-    def run(self, show: Show, tell: Tell = tell_nobody) -> None:
+    def run(self, show: Show, tell: Tell = ignore) -> None:
         """Apply the plan: objects, then services, then removals. Raises ClientError, with the failing task's log and
         the version that each service has now."""
         for change in self._plan.changes:

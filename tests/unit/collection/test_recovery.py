@@ -15,7 +15,7 @@ from swarm_agent.model.specs import NodeSpec
 from swarm_agent.model.volume.volume_messages import DataOrigin, Found, Marker, MarkerState, VolumeReport
 from swarm_agent.model.volume.volumes import HostVolumes, Volume, VolumeState
 from swarm_agent.node import quorum
-from swarm_client.api.errors import ClientError
+from swarm_client.api.errors import ApiError, ClientError
 from swarm_client.operations import recovery, recovery_plan
 from swarm_client.operations.recovery import Recovery
 from tests.unit.api.clients import LeaderClient
@@ -187,6 +187,17 @@ async def test_a_volume_without_a_backup_stops_everything_and_never_starts_empty
     done = await hosts.run(successors=NEW, abandon=True)
     assert owners(hosts) == {"db": ("host3", 2), "wal": (LOST, 1)} and not hosts.has_lost_node()
     assert done["waiting"] == ["wal"] and done["services"] == ["app"]
+
+
+async def test_consent_to_abandon_volumes_ends_with_a_refused_removal(hosts, monkeypatch):
+    def refuse(path, **_query):
+        raise ApiError(f"DELETE {path}", 400, "the node is not down")
+
+    hosts.bench.snapshots["wal"].clear()
+    monkeypatch.setattr(hosts, "delete", refuse)
+    with pytest.raises(ClientError, match="not down"):
+        await hosts.run(successors=NEW, abandon=True)
+    assert "swarm.volumes" not in hosts.bench.store.view().get(Node, LOST).spec.labels
 
 
 async def test_a_repository_that_cannot_be_read_stops_it(hosts):

@@ -190,14 +190,13 @@ from ansible_collections.swarm.cluster.plugins.module_utils.local_node import (
     removal_problem,
 )
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ApiError, ClientError
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations import availability
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources import volume_changes, volumes
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.cluster import (
     find_node,
     node_summary,
     node_to_remove,
-    set_labels,
 )
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.patch import Option, plan
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.routes import (
@@ -264,17 +263,8 @@ class NodeState(LocalNode):
         if node["Spec"].get("Role") == "manager":
             self.retry(lambda: self._demote(self.find()))
         self.note(f"removed {self.name}", {"node": node_summary(node)}, {"node": None})
-        if self.check:
-            return
-        path = f"/nodes/{node['ID']}"
-        if owned:
-            set_labels(self.client, {volumes.LABEL: volumes.ABANDON}, path)
-        try:
-            self.client.delete(path, force=1 if self.params["force"] else None)
-        except ApiError:
-            if owned:  # the consent was for this removal only
-                set_labels(self.client, {volumes.LABEL: ""}, path)
-            raise
+        if not self.check:
+            volume_changes.remove_node(self.client, node["ID"], abandon=bool(owned), force=self.params["force"])
 
     def joined(self):
         """Join this host to the cluster."""

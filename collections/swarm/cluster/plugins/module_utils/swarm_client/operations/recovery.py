@@ -18,7 +18,7 @@ from ..api.reading import Access
 from ..deploy.progress import CRON_LABEL, runs_once
 from ..resources import image_copies, volume_changes, volumes
 from ..resources.backup_jobs import STATE, Backup, Jobs
-from ..resources.cluster import find_node, node_summary, read_labels, service_summary, set_labels, update_spec
+from ..resources.cluster import find_node, node_summary, read_labels, service_summary, update_spec
 from ..resources.patch import labels_of, read
 from ..resources.volumes import make_volume_path, read_backups
 from ..rules.remedies import Action, advise_verb
@@ -294,11 +294,8 @@ class Recovery:
     def _remove_node(self, lost: Json, abandoned: list[str]) -> None:
         if not lost["role"]:
             return
-        path = f"/nodes/{lost['id']}"
         owned = {volume["Name"] for volume in volumes.list_owned_volumes(self._client, lost["id"])}
-        if owned and owned <= set(abandoned):
-            set_labels(self._client, {volumes.LABEL: volumes.ABANDON}, path)
-        self._client.delete(path)
+        volume_changes.remove_node(self._client, lost["id"], abandon=bool(owned) and owned <= set(abandoned))
         self.actions.append(f"removed node {lost['id']} ({lost['hostname']})")
 
     # --- the end -----------------------------------------------------------------------------------------------------

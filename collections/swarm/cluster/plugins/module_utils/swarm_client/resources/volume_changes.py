@@ -8,12 +8,13 @@ from functools import partial
 
 from ..api.answers import Json, parse_answer
 from ..api.client import Client
-from ..api.errors import ClientError
+from ..api.errors import ApiError, ClientError
 from ..api.polling import FOREVER, PATIENCE, Tell, ignore, poll, read_patiently, retry_request
 from ..rules.remedies import advise_verb
 from ..rules.words import format_age
 from . import volumes
 from .backup_jobs import START_WITHIN
+from .cluster import set_labels
 from .volumes import make_volume_path
 
 POLL = 0.3  # seconds
@@ -77,6 +78,19 @@ def adopt_volume(
     return parse_answer(
         Volume, client.post(make_volume_path(name, "adopt"), {"Node": node, "Copy": copy, "Empty": empty, **consent})
     )
+
+
+def remove_node(client: Client, node_id: str, *, abandon: bool, force: bool = False) -> None:
+    """Remove a node. The consent to `abandon` its volumes holds for this removal only."""
+    path = f"/nodes/{node_id}"
+    if abandon:
+        set_labels(client, {volumes.LABEL: volumes.ABANDON}, path)
+    try:
+        client.delete(path, force=1 if force else None)
+    except ApiError:
+        if abandon:
+            set_labels(client, {volumes.LABEL: ""}, path)
+        raise
 
 
 def adopt_copy(client: Client, name: str, node: str, copy: str, generation: int | None = None) -> Volume:

@@ -11,8 +11,9 @@ from swarm_agent.manager.volumes import records
 from swarm_agent.model.errors import InvalidArgument
 from swarm_agent.model.objects import Service
 from swarm_agent.model.specs import Mount, VolumeOptions
-from swarm_agent.model.volume.kept_folders import FOLDER, SCRATCH
+from swarm_agent.model.volume.kept_folders import FOLDER
 from swarm_agent.model.volume.volume_messages import DataOrigin
+from swarm_client.rules.folders import SCRATCH
 
 from .volume_world import simulate, spec_of
 

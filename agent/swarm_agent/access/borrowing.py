@@ -13,8 +13,9 @@ from swarm_agent.model.backup.backups import BackupPlan
 from swarm_agent.model.service.runs import stack_in
 from swarm_agent.model.specs import Mount, ServiceSpec
 from swarm_agent.model.volume import volume_labels
-from swarm_agent.model.volume.kept_folders import is_inside, is_kept
+from swarm_agent.model.volume.kept_folders import is_kept
 from swarm_agent.model.volume.volumes import Volume
+from swarm_client.rules.folders import is_inside
 
 from .host import Found, is_tmpfs_volume
 from .ownership import Checked, Owners, VolumeNames, find_mounts

@@ -20,7 +20,6 @@ import msgspec
 
 from swarm_agent.model.errors import BadRequest, NotFound, Unavailable
 from swarm_agent.model.objects import Task
-from swarm_agent.model.volume.kept_folders import SCRATCH
 from swarm_agent.model.volume.merged_folders import Listing
 from swarm_agent.model.volume.project_folders import content_mounts
 from swarm_agent.model.volume.volume_labels import NAME
@@ -31,6 +30,7 @@ from swarm_agent.worker.content import ContentCopies
 from swarm_agent.worker.merged_volume import LARGEST_LISTING, MergedVolume
 from swarm_agent.worker.postgres_folders import find_data_folders
 from swarm_agent.worker.trees import Tree
+from swarm_client.rules.folders import SCRATCH
 
 from .context import LocalContext
 from .message import Response, json_response

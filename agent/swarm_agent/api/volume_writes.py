@@ -10,10 +10,10 @@ from swarm_agent.model.backup.backup_api import VolumeRestoreRequest
 from swarm_agent.model.errors import ClusterError, Conflict
 from swarm_agent.model.objects import Service, Task
 from swarm_agent.model.states import TaskState
-from swarm_agent.model.volume.kept_folders import SCRATCH
 from swarm_agent.model.volume.project_folders import content_mounts
 from swarm_agent.model.volume.volume_api import AdoptRequest
 from swarm_agent.rpc.engine_streams import ask_engines
+from swarm_client.rules.folders import SCRATCH
 
 from .context import LocalContext
 from .message import Request, Response

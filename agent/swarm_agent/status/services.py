@@ -43,9 +43,9 @@ from swarm_agent.model.service.ends import OF_MEMORY
 from swarm_agent.model.service.extensions import CRON, follows_compose
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import SECOND, parse_rfc3339
-from swarm_agent.model.volume.kept_folders import is_in_scratch
 from swarm_agent.model.volume.project_folders import MAX_WRITTEN
 from swarm_agent.store.view import Reader
+from swarm_client.rules.folders import is_in_scratch
 from swarm_client.rules.words import format_count
 
 from .jobs import find_job_problem

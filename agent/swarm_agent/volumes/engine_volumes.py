@@ -15,8 +15,8 @@ from typing import Any
 import msgspec
 
 from swarm_agent.model.service.container_labels import OWN_LABEL, VOLUMES_HOLDER, believed
-from swarm_agent.model.volume.kept_folders import cleaned, is_inside
 from swarm_agent.system.engine import EngineHttp, EngineRefusal, lines, suppress_refusal
+from swarm_client.rules.folders import clean_path, is_inside
 
 ANONYMOUS = re.compile(r"[0-9a-f]{64}")
 """The form of the names that the engine gives to anonymous volumes. A user may choose such a name too."""
@@ -74,7 +74,7 @@ class VolumeUser(msgspec.Struct, frozen=True, rename="pascal"):
         """The names of its anonymous volumes and its copies of content, by folder. Only the task's spec tells them
         from a named volume whose name has the same form, so the leader checks the folders against it."""
         local = (it for it in self.mounts or [] if it.driver == "local" and ANONYMOUS.fullmatch(it.name))
-        return {cleaned(it.destination): it.name for it in local}
+        return {clean_path(it.destination): it.name for it in local}
 
     def beside(self, name: str) -> set[str]:
         """Its folders inside or around its mounts of this volume that are anonymous volumes."""

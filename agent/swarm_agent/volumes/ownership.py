@@ -16,7 +16,7 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from swarm_agent.model.volume.kept_folders import FOLDER, cleaned
+from swarm_agent.model.volume.kept_folders import FOLDER
 from swarm_agent.model.volume.volume_labels import NAME
 from swarm_agent.model.volume.volume_messages import (
     DataOrigin,
@@ -30,6 +30,7 @@ from swarm_agent.model.volume.volume_messages import (
     VolumeOrders,
 )
 from swarm_agent.system.reserve import RESERVE
+from swarm_client.rules.folders import clean_path
 
 from . import stamps
 from .engine_volumes import EngineVolume, EngineVolumes
@@ -201,7 +202,7 @@ class Ownership:
         """The earlier container is left without that folder, so it cannot start again on an empty one."""
         if held.has_data and await to_thread(self._was_installed, order):
             return
-        folder, container = cleaned(order.labels.get(FOLDER, "")), await self.engine.container(order.copy_id)
+        folder, container = clean_path(order.labels.get(FOLDER, "")), await self.engine.container(order.copy_id)
         if container is not None and container.runs:
             raise VolumeBusy(f"container {container.name} is still running with the data of {folder}")
         anonymous = container.anonymous.get(folder) if container is not None else None

@@ -22,8 +22,8 @@ from swarm_agent.model.objects import NetworkAttachment, Task
 from swarm_agent.model.service import tmpfs
 from swarm_agent.model.service.extensions import task_options
 from swarm_agent.model.service.runs import RUN_OF
-from swarm_agent.model.volume.kept_folders import cleaned
 from swarm_client.rules.address_choice import is_address
+from swarm_client.rules.folders import clean_path
 
 TASK_LABEL = "com.docker.swarm.task"
 TASK_ID_LABEL = "com.docker.swarm.task.id"
@@ -154,7 +154,7 @@ def _host_config(task: Task, spec: specs.ContainerSpec) -> dict[str, Any]:
         {
             "PortBindings": bindings,
             "Mounts": msgspec.to_builtins([mount for mount in spec.mounts if not tmpfs.options_of(mount)]),
-            "Tmpfs": {cleaned(it.target): tmpfs.mount_data(it) for it in spec.mounts if tmpfs.options_of(it)},
+            "Tmpfs": {clean_path(it.target): tmpfs.mount_data(it) for it in spec.mounts if tmpfs.options_of(it)},
             "GroupAdd": spec.groups,
             "ReadonlyRootfs": spec.read_only,
             "Isolation": "" if spec.isolation == "default" else spec.isolation,

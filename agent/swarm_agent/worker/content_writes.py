@@ -13,7 +13,7 @@ from pathlib import Path
 
 import msgspec
 
-from swarm_agent.model.volume.kept_folders import is_in_scratch
+from swarm_client.rules.folders import is_in_scratch
 
 from .trees import Tree, shown
 

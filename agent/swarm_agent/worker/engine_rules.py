@@ -15,9 +15,9 @@ from swarm_agent.model.objects import Node, Task
 from swarm_agent.model.service import tmpfs
 from swarm_agent.model.service.extensions import task_options
 from swarm_agent.model.specs import ContainerSpec, Limits, TaskSpec
-from swarm_agent.model.volume.kept_folders import cleaned
 from swarm_agent.model.volume.volume_labels import local_mounts
 from swarm_client.rules.address_choice import is_address
+from swarm_client.rules.folders import clean_path
 
 from . import templates
 from .gotemplate import TemplateError
@@ -62,14 +62,14 @@ def objections(task: Task, nodes: Sequence[Node]) -> Iterator[Objection]:
 
 def _mounts(container: ContainerSpec) -> Iterator[Objection]:
     for mount in container.mounts:
-        if not mount.target.startswith("/") or cleaned(mount.target) == "/":
+        if not mount.target.startswith("/") or clean_path(mount.target) == "/":
             yield "Mounts", f"cannot mount anything at {mount.target!r}; write an absolute path below /"
         for option in tmpfs.options_of(mount):
             if not tmpfs.is_valid(option):
                 yield "Mounts", f"{option!r} is not an option of a tmpfs, such as exec, uid=1000 or size=64m"
     targets = [mount.target for mount in container.mounts] + [it.file.name for it in container.configs if it.file]
     targets += [posixpath.join("/run/secrets", it.file.name) for it in container.secrets if it.file]
-    for target, count in Counter(map(cleaned, targets)).items():
+    for target, count in Counter(map(clean_path, targets)).items():
         if count > 1:
             yield "Mounts", f"{count} mounts have the target {target}; keep one"
 

@@ -30,6 +30,7 @@ from swarm_client.deploy.desired import Desired, Options
 from swarm_client.deploy.plan.planning import make_plan
 from swarm_client.deploy.rollback import plan_rollback
 from swarm_client.deploy.state import FILES, Image, list_mounts
+from swarm_client.rules.folders import SCRATCH, is_in_scratch
 from tests.support.findings import refusals_of
 from tests.support.folder_story import PATHS, STEPS, Story
 
@@ -48,7 +49,7 @@ class World:
 
     def get(self, path, written=False, scratch=""):
         if "/copies/" in path:
-            return [it for it in self.written if not writes.is_scratch(scratch, it)]
+            return [it for it in self.written if not is_in_scratch({SCRATCH: scratch}, it)]
         return msgspec.to_builtins(MergedVolume(self.volume).state(with_written=written))
 
     def post(self, path, listing, target=""):

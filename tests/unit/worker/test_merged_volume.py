@@ -9,11 +9,11 @@ from urllib.parse import urlencode
 import pytest
 
 from swarm_agent.model.specs import Mount, VolumeOptions
-from swarm_agent.model.volume.kept_folders import SCRATCH
 from swarm_agent.model.volume.merged_folders import FILES, ORDER
 from swarm_agent.worker import content_writes
 from swarm_agent.worker.merged_volume import MergedVolume
 from swarm_agent.worker.trees import RECORD, Tree
+from swarm_client.rules.folders import SCRATCH
 
 
 class Folders:

@@ -15,7 +15,7 @@ from swarm_agent.model.objects import Task
 from swarm_agent.model.service import tmpfs
 from swarm_agent.model.service.extensions import task_options
 from swarm_agent.model.specs import ContainerSpec, HealthConfig, Limits, Mount, ResourceRequirements
-from swarm_agent.model.volume.kept_folders import cleaned
+from swarm_client.rules.folders import clean_path
 
 HARMLESS = frozenset((
     "AUDIT_WRITE", "CHOWN", "DAC_OVERRIDE", "FOWNER", "FSETID", "KILL", "MKNOD", "NET_BIND_SERVICE", "NET_RAW",
@@ -46,7 +46,7 @@ def body(
         "NetworkMode": "none",
         "ExtraHosts": [f"{name}:127.0.0.1" for name in _own_names(task, spec)],
         "Mounts": msgspec.to_builtins(mounts),
-        "Tmpfs": {cleaned(it.target): tmpfs.mount_data(it) for it in spec.mounts if it.type == "tmpfs"},
+        "Tmpfs": {clean_path(it.target): tmpfs.mount_data(it) for it in spec.mounts if it.type == "tmpfs"},
         "ReadonlyRootfs": spec.read_only,
         "GroupAdd": spec.groups,
         "CapAdd": [it for it in spec.capability_add if it.upper().removeprefix("CAP_") in HARMLESS],

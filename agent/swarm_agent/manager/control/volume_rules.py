@@ -12,7 +12,7 @@ from swarm_agent.model.levels import V0_5
 from swarm_agent.model.objects import Node
 from swarm_agent.model.service.extensions import read_duration
 from swarm_agent.model.specs import ServiceSpec
-from swarm_agent.model.volume.kept_folders import SCRATCH, cleaned, covers, kept_mounts
+from swarm_agent.model.volume.kept_folders import covers, kept_mounts
 from swarm_agent.model.volume.volume_labels import (
     ABANDON,
     KEEP_OLD,
@@ -30,6 +30,7 @@ from swarm_agent.model.volume.volume_labels import (
 )
 from swarm_agent.model.volume.volumes import Volume
 from swarm_agent.store.view import Reader
+from swarm_client.rules.folders import SCRATCH, clean_path
 
 from . import levels
 
@@ -53,8 +54,8 @@ def for_rollback(old: ServiceSpec, new: ServiceSpec) -> ServiceSpec:
     added = [mount for mount in kept_mounts(new.task_template) if not covers(template, mount.target)]
     if not added or container is None or not is_managed(new.labels):
         return old
-    folders = {cleaned(mount.target) for mount in added}
-    mounts = [*(mount for mount in container.mounts if cleaned(mount.target) not in folders), *added]
+    folders = {clean_path(mount.target) for mount in added}
+    mounts = [*(mount for mount in container.mounts if clean_path(mount.target) not in folders), *added]
     template = replace(template, container_spec=replace(container, mounts=mounts))
     is_alone = _at_once(old) <= 1 or all(it.read_only or is_per_slot(it) for it in local_mounts(template))
     labels = old.labels if is_managed(old.labels) else {**old.labels, LABEL: MANAGED if is_alone else SHARED}

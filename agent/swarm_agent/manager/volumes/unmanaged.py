@@ -14,11 +14,12 @@ from swarm_agent.manager.orchestrator.tasks import is_waiting, may_run_on
 from swarm_agent.manager.predicates import is_live, mode_of, occupies_node, still_stops
 from swarm_agent.model.objects import Node, Service, Task
 from swarm_agent.model.specs import ServiceSpec
-from swarm_agent.model.volume.kept_folders import SCRATCH, covers, is_scratch
+from swarm_agent.model.volume.kept_folders import covers
 from swarm_agent.model.volume.volume_api import DataWarning
 from swarm_agent.model.volume.volume_labels import LABEL, LOCAL, MANAGED, is_managed, local_mounts, mounts_of
 from swarm_agent.model.volume.volumes import Volume, VolumeState
 from swarm_agent.store.view import Reader
+from swarm_client.rules.folders import SCRATCH, is_scratch
 
 from .adoption import SHOWN
 from .records import by_name, found_anywhere, found_on, hostname, names_of

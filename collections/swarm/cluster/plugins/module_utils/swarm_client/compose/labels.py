@@ -10,9 +10,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import Any
 
-from ..deploy.data.kept_folders import SCRATCH
 from ..resources.blobs import list_naming_labels
 from ..resources.service_values import with_label_options
+from ..rules.folders import SCRATCH
 from ..rules.label_rules import PREFIX, Place
 from ..rules.label_table import TABLE
 from .nodes import Findings, Node

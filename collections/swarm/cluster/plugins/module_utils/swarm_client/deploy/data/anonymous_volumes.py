@@ -7,7 +7,7 @@ import re
 from ...api.answers import Json
 from ...api.client import Client
 from ...resources.patch import labels_of
-from .kept_folders import SCRATCH, clean_path
+from ...rules.folders import clean_path, is_scratch
 from .writes import list_task_mounts
 
 
@@ -18,11 +18,10 @@ def is_anonymous(mount: Json) -> bool:
 
 def list_anonymous_folders(client: Client, service: Json, task: Json) -> list[str]:
     """Return the paths of a running task's writable anonymous volumes, except scratch folders. Raises ClientError."""
-    scratch = {it.strip().rstrip("/") for it in labels_of(service).get(SCRATCH, "").split(",")}
     named = {clean_path(it["Target"]) for it in list_task_mounts(task["Spec"]) if it.get("Source")}  # or content
     found = []
     for mount in client.get(f"/containers/{task['ID']}/json").get("Mounts") or ():
         is_unnamed = is_anonymous(mount) and mount["Destination"] not in named
-        if is_unnamed and mount.get("RW", True) and scratch.isdisjoint({"all", mount["Destination"]}):
+        if is_unnamed and mount.get("RW", True) and not is_scratch(labels_of(service), mount["Destination"]):
             found.append(mount["Destination"])
     return found

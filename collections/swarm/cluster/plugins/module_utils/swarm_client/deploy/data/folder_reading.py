@@ -13,11 +13,11 @@ from ...api.client import Client
 from ...api.errors import ApiError, ClientError, Kind
 from ...resources.patch import labels_of
 from ...resources.volumes import list_managed_volumes
+from ...rules.folders import SCRATCH, is_in_scratch
 from ..desired import Desired, ProjectFolder
 from ..image.images import query_each
 from ..state import NO_FILES, Donor, State, VolumeFiles, make_stack_filter
 from . import merges, writes
-from .kept_folders import SCRATCH
 from .project_folders import (
     CONTENT,
     DATA,
@@ -126,7 +126,7 @@ def read_written_files(client: Client, state: State, scratch: Mapping[str, str])
         try:
             return list(client.get(_make_node_path(task["NodeID"], f"copies/{task_id}"), scratch=label))
         except ClientError:  # its host is down or older, so its last report must do
-            return [path for path in task["Status"].get("Written", []) if not writes.is_scratch(label, path)]
+            return [path for path in task["Status"].get("Written", []) if not is_in_scratch({SCRATCH: label}, path)]
 
     return {task_id: files for task_id, files in query_each(read_task_files, tasks).items() if files}
 

@@ -7,7 +7,6 @@ of the volume SERVICE.SLOT.PATH with the label FOLDER. The agents fill it from t
 from __future__ import annotations
 
 import hashlib
-import posixpath
 import re
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
@@ -17,19 +16,14 @@ from ...resources.patch import read
 from ...resources.stack import NAMESPACE
 from ...resources.volumes import LABEL, MANAGED
 from ...rules.findings import Finding
+from ...rules.folders import SCRATCH, clean_path, list_scratch
 from ..changes import UNMOUNTED
 from ..state import LEVEL
 
 FOLDER = "swarm.volumes.folder"
-SCRATCH = "swarm.volumes.scratch"
 _SLOT = "{{.Task.Slot}}"
 _PLAIN_PATH = re.compile(r"(/[a-zA-Z0-9_-]+)+")
 _LONGEST_PATH = 120
-
-
-def clean_path(path: str) -> str:
-    """Return a path in a container as the engine understands it."""
-    return posixpath.normpath("/" + path.lstrip("/"))
 
 
 def name_kept_volume(service: str, folder: str, slot: str = _SLOT) -> str:
@@ -60,7 +54,7 @@ class Folders:
         mounts = read(current, "TaskTemplate.ContainerSpec.Mounts") or []
         kept = frozenset(it["Target"] for it in mounts if FOLDER in (read(it, "VolumeOptions.Labels") or {}))
         listed = [mount["target"] for mount in params["mounts"] if _is_anonymous(mount)]
-        scratch = [word.strip() for word in params["labels"].get(SCRATCH, "").split(",") if word.strip()]
+        scratch = list_scratch(params["labels"])
         others = [*(mount["target"] for mount in params["mounts"] if not _is_anonymous(mount)), *scratch]
         paths = {*map(clean_path, listed), *map(clean_path, kept if declared is None else declared)}
         paths = paths.difference(map(clean_path, others)) if may_have_data(params) else set()
@@ -116,7 +110,7 @@ class Folders:
 
 def may_have_data(params: Json) -> bool:
     """Return whether a service's anonymous volumes matter. Each run of a job begins anew."""
-    scratch = [word.strip() for word in params["labels"].get(SCRATCH, "").split(",")]
+    scratch = list_scratch(params["labels"])
     return "all" not in scratch and not params["mode"].endswith("-job")
 
 

@@ -16,11 +16,12 @@ from urllib.parse import quote, unquote_to_bytes, urlencode
 
 from ...api.answers import Json
 from ...rules.findings import Finding, Kind, Severity
+from ...rules.folders import clean_path
 from ..changes import NO_DATA, Plan
 from ..desired import Desired, Options, ProjectFolder
 from ..graphs import collect_reachable
 from ..state import FILES, NO_FILES, Donor, State, VolumeFiles, list_mounts, name_repository
-from .kept_folders import FOLDER, clean_path
+from .kept_folders import FOLDER
 from .project_folders import (
     CONTENT,
     MERGE_LEVEL,

@@ -12,10 +12,10 @@ from dataclasses import dataclass
 
 from ...api.answers import Json
 from ...resources.patch import read
+from ...rules.folders import clean_path, is_inside
 from ..desired import parse_environment
 from ..state import SERVICE_NAME, SLOT, list_mounts
-from .kept_folders import clean_path, name_kept_volume
-from .writes import is_inside
+from .kept_folders import name_kept_volume
 
 HOME = "/var/lib/postgresql"
 _NEW_LAYOUT = 18

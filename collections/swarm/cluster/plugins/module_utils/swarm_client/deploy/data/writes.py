@@ -9,9 +9,10 @@ from collections.abc import Iterator, Mapping
 from ...api.answers import Json
 from ...resources.patch import read
 from ...rules.findings import Finding, Kind, Severity
+from ...rules.folders import SCRATCH, is_in_scratch, is_inside
 from ..changes import DeclareService, Plan
 from ..state import State, list_mounts
-from .kept_folders import FOLDER, SCRATCH, clean_path
+from .kept_folders import FOLDER
 from .project_folders import CONTENT, MERGED, read_mount_labels
 
 WRITES = Kind(
@@ -33,16 +34,6 @@ def list_task_mounts(template: Json | None) -> list[Json]:
 def list_writable_content(template: Json | None) -> list[Json]:
     """Return the writable mounts of content."""
     return [it for it in list_task_mounts(template) if it.get("Type") == CONTENT and not it.get("ReadOnly")]
-
-
-def is_inside(path: str, folder: str) -> bool:
-    """Return whether a path is the folder, or below it."""
-    return f"{path}/".startswith(f"{clean_path(folder).rstrip('/')}/")
-
-
-def is_scratch(label: str, path: str) -> bool:
-    """Return whether a value of the scratch label covers a file."""
-    return any(word == "all" or is_inside(path, word) for word in map(str.strip, label.split(",")) if word)
 
 
 def _ends_tasks(change: DeclareService) -> bool:
@@ -92,7 +83,9 @@ def warn_of_lost_writes(services: list[Json], tasks: list[Json]) -> Iterator[str
         scratch = ",".join([service["Spec"]["Labels"].get(SCRATCH, ""), *taken_over])
         ended = [it for it in tasks if it["ServiceID"] == service["ID"] and it["Status"]["State"] != "running"]
         for task in sorted(ended, key=lambda it: -it["Version"]["Index"]):
-            if files := [path for path in task["Status"].get("Written", []) if not is_scratch(scratch, path)]:
+            if files := [
+                path for path in task["Status"].get("Written", []) if not is_in_scratch({SCRATCH: scratch}, path)
+            ]:
                 yield (
                     f"an ended task of service {service['Spec']['Name']} wrote files that no other task has, such as "
                     f"{', '.join(files)}. While the task is in the service's history, "

@@ -15,12 +15,11 @@ from ...api.answers import Json
 from ...resources.patch import labels_of, read
 from ...resources.service_values import mode_of
 from ...resources.stack_successors import is_system_path
+from ...rules.folders import clean_path, is_in_scratch, is_inside
 from ..changes import Plan
 from ..data.anonymous_volumes import is_anonymous
-from ..data.kept_folders import SCRATCH, clean_path
 from ..data.project_folders import PATH, read_mount_labels
 from ..data.storage import read_fixed_host
-from ..data.writes import is_inside, is_scratch
 from ..desired import EMPTY, Desired
 from ..state import SLOT, list_mounts
 from .project import Container, Files, Project, name_source
@@ -47,7 +46,7 @@ class DataPlan:
 
 def is_part_of(source: str, other: str) -> bool:
     """Return whether a source is the other one, or a path below it."""
-    return source == other or (other.startswith("/") and is_inside(source, other))
+    return source == other or (source.startswith("/") and other.startswith("/") and is_inside(source, other))
 
 
 def list_sent_files(desired: Desired) -> dict[str, dict[str, Files]]:
@@ -135,7 +134,7 @@ def _is_temporary(mount: Json, spec: Json) -> bool:
         return is_system_path(mount["Source"])
     if not spec or not is_anonymous(mount):
         return False
-    return mode_of(spec).endswith("-job") or is_scratch(labels_of(spec).get(SCRATCH, ""), mount["Destination"])
+    return mode_of(spec).endswith("-job") or is_in_scratch(labels_of(spec), mount["Destination"])
 
 
 def _explain_absence(mount: Json, successor: Json, data: DataPlan) -> str:

@@ -8,6 +8,7 @@ import pytest
 
 from swarm_client.api.answers import parse_answer, to_json
 from swarm_client.deploy.checks import uploads
+from swarm_client.deploy.data.outer_folders import check_outer_folders
 from swarm_client.resources.origins import Entry
 
 from .test_merged_folders import WEB, World
@@ -81,3 +82,12 @@ def test_a_file_is_guarded_until_git_has_it_even_if_this_machine_had_a_copy(tmp_
     desired, state = world.planned_from
     found = uploads.check_deployment(desired, replace(state, history=history), origin(laptop, "compose.yaml"))
     assert [it.fact.endswith(" replace ./www/photo") for it in found] == [True] * stops
+
+
+def test_a_sent_folder_outside_of_the_project_gets_one_note(tmp_path):
+    world = World(tmp_path)
+    sh(world.folder, "mkdir ../shared; echo a > ../shared/logo")
+    world.services = {"web": {**WEB, "volumes": ["../shared:/www"]}}
+    plan = world.plan()
+    [note] = check_outer_folders(world.planned_from[0], plan)
+    assert (note.words, note.severity.value) == ("unshared:../shared", "note")

@@ -28,7 +28,7 @@ from .checks import (
     variables,
 )
 from .data import new_volumes
-from .data.outer_folders import review_outer_folders
+from .data.outer_folders import check_outer_folders
 from .desired import Desired, Options
 from .image import lost, platforms
 from .plan import selection
@@ -52,8 +52,7 @@ class Review:
 
 def check_plan(review: Review, consent: Consent, warnings: list[str]) -> None:
     """Complete the plan's findings, and add its warnings to `warnings`. Raises ClientError if a finding stops it."""
-    desired, state, plan = review.desired, review.state, review.plan
-    review_outer_folders(desired, state, plan)
+    desired, plan = review.desired, review.plan
     review_taken_images(desired, plan)
     variables.review_variables(desired, plan)
     for finding in _run_checks(review):  # a later check sees the earlier findings
@@ -85,6 +84,7 @@ def _uses_key(review: Review) -> bool:
 def _run_checks(review: Review) -> Iterator[Finding]:
     """Yield the findings that hold in check mode too."""
     desired, state, plan, options = review.desired, review.state, review.plan, review.options
+    yield from check_outer_folders(desired, plan)
     yield from neighbours.check_neighbours(desired, state, plan)
     if (unseen := list(neighbours.find_unchecked_paths(desired, state, plan))) and _uses_key(review):
         yield from unseen

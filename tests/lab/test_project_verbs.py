@@ -323,6 +323,9 @@ def test_a_colleague_without_dot_env_deploys_the_stored_variables(shop):
         for prompt in ("Value of PASSWORD: ", "Once more: "):
             terminal.expect(prompt, timeout=60)
             terminal.sendline("typed")
+        terminal.expect_exact("[y/N] ", timeout=60)
+        assert b"typed" not in terminal.before
+        terminal.sendline("y")
         assert b"typed" not in terminal.read()
     team.type("swarm deploy")
     assert team.type("swarm run app sh -c 'echo $PASSWORD'") == "typed"

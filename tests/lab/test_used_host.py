@@ -145,6 +145,7 @@ def test_the_uninstall_stops_at_the_outdated_folders(owner):
 
 
 def test_the_way_back_has_the_stacks_writes(owner):
+    owner.manager.exec(f"mkdir -p {used_host.FOLDER}/uploads.old/of-an-earlier-way-back")
     owner.follow(*(step.command for step in PAGE["Go back"]))
     assert set(owner.compose("exec app stat -c %u:%g /state /state/late /uploads /uploads/late").lines) == {"70:71"}
 
@@ -153,7 +154,7 @@ def test_a_second_move_stops_at_the_first_ones_copies(owner):
     refusal = owner.type(MOVE, code=1)
     assert "move-over:shop.uploads" in refusal and "move-over:shop_app.1.state" in refusal
     owner.type("swarm volume rm --yes shop.uploads shop_app.1.state")
-    owner.manager.exec(f"rm -r {used_host.FOLDER}/uploads.old")
+    owner.manager.exec(f"rm -r {used_host.FOLDER}/uploads.old*")
 
 
 def test_compose_can_take_over_from_a_killed_move(owner):

@@ -321,6 +321,15 @@ async def test_a_folder_that_two_projects_mount_is_not_split_in_silence(shop, mo
     assert ("external: true" in await shop("deploy --dry-run")) == mount.startswith("..")
 
 
+async def test_a_copy_of_a_folder_outside_of_the_project_is_named_once(shop):
+    (shop.folder / "../conf").mkdir()
+    (shop.folder / "../conf/a").write_text("a")
+    shop.write(1, volumes=["../conf:/c:ro", "/etc/ssl:/ssl:ro"])
+    assert "external: true" in await shop("deploy")
+    shop.write(2, volumes=["../conf:/c:ro"])
+    assert "external: true" not in await shop("deploy")
+
+
 async def test_a_second_project_can_mount_the_volume_that_the_warning_names(shop, monkeypatch):
     found = [{"Hostname": "first", "Volume": {"Driver": "local", "Options": None}}]
     monkeypatch.setattr(

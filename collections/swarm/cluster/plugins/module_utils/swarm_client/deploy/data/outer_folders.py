@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from ...resources.patch import read
 from ...rules.findings import Finding, Severity
-from ..changes import UNSHARED, Plan
+from ..changes import UNSHARED, DeclareService, Plan
 from ..desired import Desired
+from ..state import list_mounts
 
 _REMEDY = (
     "If another project has its data in that folder, both must mount one volume: take its name from `swarm volume ls`, "
@@ -15,10 +17,15 @@ _REMEDY = (
 
 
 def check_outer_folders(desired: Desired, plan: Plan) -> Iterator[Finding]:
-    """Yield each such folder when mounts change. One whose files are sent, as in a monorepo, gets only a note."""
+    """Yield each such folder when a mount is new. One whose files are sent, as in a monorepo, gets only a note."""
     for folder in (it for it in plan.new_data if it["path"].startswith(("../", "~/"))):
         fact = f"{folder['place']}: {folder['path']} is volume {folder['volume']}, which only this stack has"
         yield Finding(UNSHARED, folder["path"], fact, _REMEDY, Severity.NOTE if folder["listing"] else None)
-    if any("mounts" in change.after for change in plan.services.values()):
+    if any(map(_gains_mount, plan.services.values())):
         for path, place in desired.outer_copies.items():
             yield Finding(UNSHARED, path, f"{place}: {path} is a copy from this machine", _REMEDY, Severity.NOTE)
+
+
+def _gains_mount(change: DeclareService) -> bool:
+    present = {mount["Target"] for mount in list_mounts(read(change.current, "Spec"))}
+    return any(mount["Target"] not in present for mount in list_mounts(change.spec))

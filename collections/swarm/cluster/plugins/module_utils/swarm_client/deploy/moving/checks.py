@@ -108,7 +108,7 @@ def _list_new_networks(plan: Plan) -> set[str]:
 
 def describe_move(project: Project) -> Finding:
     """Return the finding that the user's consent to the move covers."""
-    names = [it.name + ("" if it.runs else " (stopped)") for it in project.containers]
+    names = [it.name for it in project.containers]
     mounts = [f"{one.service}:{it['Destination']}" for one in project.containers for it in one.mounts if it["RW"]]
     fact = f"Compose has the project {project.name} on {project.hostname}: {', '.join(names) or 'no containers'}"
     data = f", with data in {', '.join(dict.fromkeys(mounts))}" if mounts else ""

@@ -37,3 +37,4 @@ async def test_only_a_completed_one_shot_service_may_lack_tasks(swarm, module, c
             await swarm.store.update(lambda tx, task=task: tx.create(task))
     shortage = f"service seed has {slots.count('RUNNING')} of {len(slots)} tasks running"
     assert (await module("swarm_ready", wait_timeout=0)).get("problems") == (None if is_healthy else [shortage])
+    assert (shortage in str((await module("swarm_ready", check=True)).get("warnings"))) != is_healthy

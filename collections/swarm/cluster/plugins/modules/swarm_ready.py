@@ -120,6 +120,8 @@ def main():
     timeout = module.params["wait_timeout"]
     for _waited in poll(timeout):
         count, found = check_health(client, module.params)
+        if found and count and module.check_mode:  # without a cluster, an earlier task creates it
+            module.warn(f"the real run fails here unless the cluster recovers: {'; '.join(found)}")
         if not found or module.check_mode:
             module.exit_json(changed=False, nodes=count)
     module.fail_json(msg=f"the cluster is not healthy after {timeout} s: {'; '.join(found)}", problems=found)

@@ -50,6 +50,23 @@
       diff: false
       changed_when: false
       any_errors_fatal: true
+      register: reset_agent
+
+    # Only the agent ends its tasks and removes its network rules.
+    - name: Start a stopped agent
+      ansible.builtin.systemd_service:
+        name: swarm-agent
+        state: started
+      register: reset_start
+      failed_when: false  # a broken agent must still be removed; the last task reports it
+      when: reset_state.local_state | default('') == 'absent' and reset_agent.previous | default('') != ''
+
+    - name: Read the cluster membership again
+      swarm.cluster.swarm_info:
+      check_mode: true
+      register: reset_started
+      failed_when: false
+      when: reset_start is not skipped
 
     # Hosts leave one at a time, managers last. The last manager ends the cluster, so no quorum is needed.
     - name: Leave the cluster
@@ -58,7 +75,9 @@
         force: true
         wait_timeout: 120
       throttle: 1
-      when: reset_state.local_state | default('active') not in ['absent', 'inactive']
+      when: reset_latest.local_state | default('active') not in ['absent', 'inactive']
+      vars:
+        reset_latest: "{{ reset_state if reset_started is skipped else reset_started }}"
 
     - name: Remove the agent
       swarm.cluster.swarm_agent:
@@ -75,3 +94,11 @@
       swarm.cluster.swarm_engine:
         state: restored
         options: "{{ swarm_engine_daemon_options }}"
+
+    - name: Check that the agent could clean up
+      ansible.builtin.assert:
+        that: ansible_check_mode or reset_started.local_state | default('') != 'absent'
+        fail_msg: >-
+          The agent is removed, but it did not start, so it has not ended its tasks. Remove the cluster's containers, which
+          `docker ps --all` shows, and its networks. Then reboot the host to clear the network rules.
+        quiet: true

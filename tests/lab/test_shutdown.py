@@ -76,7 +76,7 @@ def test_tasks_that_no_other_host_can_take_return_with_the_only_manager(lab):
 
 def test_the_uninstall_leaves_the_owners_files_and_an_engine_that_swarm_accepts(lab):
     host = lab.host("host2")
-    host.exec("touch /opt/swarm-agent/mine")
+    host.exec("touch /opt/swarm-agent/mine && systemctl stop swarm-agent.socket swarm-agent")
     play("playbooks/reset.yml", "--limit", "host2", "-e", "swarm_reset_confirm=yes")
     assert host.exec("ls -A /opt/swarm-agent").lines == ["mine"]
     host.exec("test ! -e /var/lib/swarm-agent && ! grep -r live-restore /etc/docker /etc/systemd/system")
@@ -96,3 +96,11 @@ def test_a_live_swarm_gets_one_finding_or_the_agent_alone(lab):
     assert read_notes(host)[1:] == [ONE_REBOOT] * 2 and host.http(80)
     play("playbooks/reset.yml", "--limit", "host2", "-e", "swarm_reset_confirm=yes")
     assert host.exec(look).out == before and "Swarm: active" in host.engine("info").out
+
+
+def test_the_uninstall_of_an_agent_that_cannot_start_says_what_is_left(lab):
+    host = lab.host("host1")
+    host.exec("systemctl stop swarm-agent.socket swarm-agent && rm /opt/swarm-agent/current/bin/python")
+    run = play("playbooks/reset.yml", "--limit", "host1", "-e", "swarm_reset_confirm=yes", check=False)
+    assert run.returncode != 0 and "has not ended its tasks" in run.stdout
+    host.exec("test ! -e /opt/swarm-agent")

@@ -16,11 +16,11 @@ LOW_LEVEL = Kind("level", Severity.ERROR, "the label or folder", "The change nee
 NO_DATA = Kind("no-data", Severity.ERROR, "the volume or service", "Data is gone, unreachable or on several hosts.")
 NO_IMAGE = Kind("no-image", Severity.ERROR, "the image", "No suitable host can get or run an image.")
 TWO_WRITERS = Kind("two-writers", Severity.ERROR, "the volume or path", "Two tasks would write to the same data.")
-DEPENDENCY = Kind("dependency", Severity.WARNING, "the service", "It depends on a service that stops or goes.")
+DEPENDENCY = Kind("dependency", Severity.WARNING, "the service", "A service that it needs is stopped or removed.")
 NOT_APPLIED = Kind("not-applied", Severity.WARNING, "the object", "An existing object stays as it is.")
-UNCERTAIN_IMAGE = Kind("uncertain-image", Severity.WARNING, "the image", "It may be another build than you mean.")
+UNCERTAIN_IMAGE = Kind("uncertain-image", Severity.WARNING, "the image", "The image may not be the intended build.")
 UNMOUNTED = Kind("unmounted", Severity.WARNING, "the volume or path", "Data stays, but tasks no longer see it.")
-UNSHARED = Kind("unshared", Severity.WARNING, "the service or path", "One machine would share what tasks do not.")
+UNSHARED = Kind("unshared", Severity.WARNING, "the service or path", "Files are not shared as they are in Compose.")
 
 
 @dataclass(frozen=True)

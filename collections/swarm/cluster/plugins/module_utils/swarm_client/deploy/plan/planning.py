@@ -33,7 +33,7 @@ from .objects import plan_objects, plan_removals
 from .services import LINKS_LABEL, plan_service
 from .stack_files import plan_stack_file
 
-RERUN = Kind("rerun", Severity.WARNING, "the service", "It ends with code 0, and runs again each time.")
+RERUN = Kind("rerun", Severity.WARNING, "the service", "The service exits with code 0, and is restarted each time.")
 _ONCE = 'Write restart: "no" if it should run once'
 
 

@@ -37,8 +37,9 @@ options:
     description:
       - How to handle changed content. Content cannot be replaced while a service uses it, so V(false) refuses the
         change in that case.
-      - V(true) adds a version number to the name, as in C(NAME_v1) and C(NAME_v2). The module returns the latest name
-        for services to use, and removes old unused versions.
+      - V(true) adds a version number to the name, as in C(NAME_v1) and C(NAME_v2). The module returns the latest name,
+        and removes old unused versions. In M(swarm.cluster.swarm_service) and in a stack, C(NAME) means the latest
+        version.
     type: bool
     default: false
   versions_to_keep:

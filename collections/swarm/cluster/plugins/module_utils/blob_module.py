@@ -17,6 +17,7 @@ BLOB_SPEC = {
     "name": {"type": "str", "required": True},
     "state": {"type": "str", "choices": ["present", "absent"], "default": "present"},
     "labels": {"type": "dict"},
+    "exact": {"type": "bool"},
     "versioned": {"type": "bool", "default": False},
     "versions_to_keep": {"type": "int", "default": 3},
     "template": {"type": "bool", "default": False},
@@ -41,7 +42,7 @@ class Blob(Declaration):
         wanted = Wanted(
             params["name"], content(params, params["name"]), params["labels"], params["versioned"],
             params.get("force", False),
-            "golang" if params["template"] else "",
+            "golang" if params["template"] else "", params["exact"],
         )  # fmt: skip
         self.name = self.retry(lambda: blobs.present(wanted))
         if params["versioned"]:

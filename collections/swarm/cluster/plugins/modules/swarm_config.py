@@ -19,6 +19,7 @@ extends_documentation_fragment:
   - swarm.cluster.attributes
   - swarm.cluster.connection
   - swarm.cluster.content
+  - swarm.cluster.exact
 seealso:
   - module: swarm.cluster.swarm_config_info
   - module: swarm.cluster.swarm_secret

@@ -11,7 +11,8 @@ DOCUMENTATION = r"""
 module: swarm_network
 short_description: Manage an overlay network in the cluster
 description:
-  - Creates a network if it does not exist. Omitted options are not compared.
+  - Creates a network if it does not exist. Omitted options are compared only with O(exact=true), and omitted
+    O(subnets) and O(ingress) never.
   - A network cannot be modified. If it differs from the options, the module fails and lists the differences. With
     O(recreate=true), the module recreates the network instead, if no service uses it.
 version_added: 0.2.0
@@ -20,6 +21,7 @@ author:
 extends_documentation_fragment:
   - swarm.cluster.attributes
   - swarm.cluster.connection
+  - swarm.cluster.exact
   - swarm.cluster.network
 options:
   name:
@@ -88,7 +90,7 @@ class Network(Declaration):
 
     def present(self):
         """Create the network, or replace it if it differs and `recreate` is set."""
-        networks.declare(self, self.params["name"], self.params, self.params["recreate"])
+        networks.declare(self, self.params["name"], self.params, self.params["recreate"], self.params["exact"])
 
     def absent(self):
         """Remove the network."""
@@ -112,6 +114,7 @@ def main():
             **argument_spec(networks.FIELDS),
             "name": {"type": "str", "required": True},
             "state": {"type": "str", "choices": ["present", "absent"], "default": "present"},
+            "exact": {"type": "bool"},
             "recreate": {"type": "bool", "default": False},
             "wait_timeout": {"type": "int", "default": 60},
         },

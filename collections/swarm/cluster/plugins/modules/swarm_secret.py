@@ -13,7 +13,8 @@ short_description: Manage a secret in the cluster
 description:
   - Creates a secret if it does not exist. Its content never appears in diffs, return values or logs.
   - A secret cannot be read back. The module detects content changes with a slow, salted hash in the label
-    C(swarm.cluster.content). If a secret lacks this label, the module warns and does not change it.
+    C(swarm.cluster.content). It also reads the label C(ansible_key) of C(community.docker.docker_secret). If a secret
+    has neither label, the module warns and does not change it.
 version_added: 0.2.0
 author:
   - swarm.cluster contributors (@swarm-cluster)
@@ -21,6 +22,7 @@ extends_documentation_fragment:
   - swarm.cluster.attributes
   - swarm.cluster.connection
   - swarm.cluster.content
+  - swarm.cluster.exact
 options:
   force:
     description:
@@ -38,15 +40,13 @@ EXAMPLES = r"""
     name: db_password
     data: "{{ vault_db_password }}"
     versioned: true
-  register: db_password
 
 - name: Use the latest version in the service, under the same file name
   swarm.cluster.swarm_service:
     name: db
     image: postgres:17
     secrets:
-      - name: "{{ db_password.secret_name }}"
-        target: db_password
+      - name: db_password
 """
 
 RETURN = r"""

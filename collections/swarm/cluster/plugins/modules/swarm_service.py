@@ -11,16 +11,19 @@ DOCUMENTATION = r"""
 module: swarm_service
 short_description: Manage a service in the cluster
 description:
-  - Creates a service, or updates it to match the options. Omitted options are not changed. A list or dictionary
-    replaces the existing value as a whole.
+  - Creates a service, or updates it to match the options. A list or dictionary replaces the existing value as a whole.
+  - Omitted options are not changed, unless O(exact=true). Even then O(mode), O(replicas), O(max_concurrent) and the
+    platforms of a pinned image stay.
   - Waits until the service converges. If the update is paused or rolled back, the module fails and reports the last
-    observed state. Run the module again to resume a paused update.
+    observed state. Run the module again to resume a paused update, or to repeat a job that has failed.
+  - O(state=present) neither waits for a scheduled job nor repeats it.
 version_added: 0.1.0
 author:
   - swarm.cluster contributors (@swarm-cluster)
 extends_documentation_fragment:
   - swarm.cluster.attributes
   - swarm.cluster.connection
+  - swarm.cluster.exact
   - swarm.cluster.registry
   - swarm.cluster.registry.resolve_image
   - swarm.cluster.service
@@ -66,6 +69,7 @@ EXAMPLES = r"""
 - name: Run three web servers and publish port 8080 on every host
   swarm.cluster.swarm_service:
     name: web
+    exact: true
     image: nginx:1.27
     replicas: 3
     publish:
@@ -79,6 +83,7 @@ EXAMPLES = r"""
 - name: Change only the image
   swarm.cluster.swarm_service:
     name: web
+    exact: false
     image: nginx:1.28
 
 - name: Roll out the newest build of a private image
@@ -157,7 +162,6 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resourc
     RESOLVE,
     Services,
     force,
-    service_plan,
 )
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.service_table import FIELDS, OPTIONS
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.stack import PAUSED
@@ -179,7 +183,8 @@ class Service(Declaration):
     def present(self):
         """Create the service or change what differs, then wait."""
         self.retry(self._declare)
-        self._wait()
+        if self.params["force_update"] or not jobs.is_scheduled(self.services.find(self.name) or {}):
+            self._wait()
 
     def scaled(self):
         """Change the number of tasks and nothing else."""
@@ -255,15 +260,14 @@ class Service(Declaration):
         if service is None:
             self.note(f"{self.params['state']} {self.name}")
             return
-        self._declare({**dict.fromkeys(self.params), **params}, forced, service)
+        self._declare({**dict.fromkeys(self.params), **params, "exact": False}, forced, service)
 
     def _declare(self, params=None, forced=False, service=None):
         """One attempt: read, plan, apply."""
         service = service or self.services.find(self.name)
         params = self.params if params is None else params
         current = service["Spec"] if service else None
-        resolved = self.services.with_default_label(self.services.resolved(self.name, params), current)
-        change = service_plan(self.name, resolved, current)
+        change = self.services.plan_declared(self.name, params, current, params["exact"])
         platforms = read(params, "placement.platforms")
         self.services.pin(change, current, params["image"], params.get("resolve_image"), platforms)
         self.services.log_in(change, current)
@@ -276,6 +280,9 @@ class Service(Declaration):
             self.note(f"changed {', '.join(sorted(change.after))} of {self.name}", change.before, change.after)
         elif state in PAUSED:
             self.note(f"resumed the paused update of {self.name}", {"update": state}, {"update": "updating"})
+        elif params["state"] == "present" and self.services.is_failed_job(service):
+            force(change)
+            self.note(f"repeated the failed job {self.name}", change.before, change.after)
         if self.actions and not self.check:
             self.services.send(service, change.wanted)
 
@@ -292,6 +299,7 @@ def main():
             **argument_spec(FIELDS),
             "name": {"type": "str", "required": True},
             "state": {"type": "str", "choices": list(STATES), "default": "present"},
+            "exact": {"type": "bool"},
             "force_update": {"type": "bool", "default": False},
             "resolve_image": {"type": "str", "choices": list(RESOLVE), "default": "changed"},
             "wait": {"type": "bool", "default": True},

@@ -12,6 +12,8 @@ from __future__ import annotations
 import base64
 import shlex
 
+from ansible.module_utils.parsing.convert_bool import BOOLEANS, boolean
+
 DEFAULT_SOCKETS = ("unix:///var/run/docker.sock", "unix:///run/docker.sock")
 TLS = ("api_version", "ca_path", "client_cert", "client_key", "tls", "tls_hostname", "use_ssh_client", "validate_certs")
 
@@ -19,8 +21,8 @@ TLS = ("api_version", "ca_path", "client_cert", "client_key", "tls", "tls_hostna
 def service(given, read):
     """Translate the options of docker_swarm_service."""
     options = connection(given)
-    if "resolve_image" in options:
-        options["resolve_image"] = "always" if options["resolve_image"] else "never"
+    if "resolve_image" in options and (resolve := str(options["resolve_image"] or False).lower()) in BOOLEANS:
+        options["resolve_image"] = "always" if boolean(resolve) else "never"
     if options.get("replicas") == -1:  # keeps the replica count
         del options["replicas"]
     if "command" in options and isinstance(options["command"], str):

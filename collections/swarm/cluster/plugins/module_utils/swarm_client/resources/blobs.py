@@ -3,8 +3,8 @@
 The API cannot change content and never returns a secret's content. This has two consequences:
 
 * A label stores a slow, salted hash of a secret's content. An attacker who can list secrets needs as long to guess the
-  content as to crack a password. A secret without the label was created elsewhere, and its content counts as correct
-  unless `force` is set.
+  content as to crack a password. community.docker stores a hash of its own. The content of a secret with neither
+  counts as correct unless `force` is set.
 * New content needs a new object. Without `versioned`, an unused object is replaced, and a change to a used one is
   refused. With `versioned`, objects are named NAME_v1, NAME_v2, … and the newest holds the declared content. Services
   switch to it one by one, and old versions are removed once they are unused.
@@ -17,15 +17,20 @@ import hashlib
 import hmac
 import re
 import secrets
+from collections.abc import Mapping
 from dataclasses import dataclass
 
+from ..api.answers import Json
 from ..api.client import by_name
 from ..api.errors import ClientError
 from ..rules.values import texts
-from .patch import read
+from .patch import describe_leftovers, labels_of, read
 from .routes import split_label
 
 CONTENT_LABEL = "swarm.cluster.content"
+PEER_CONTENT_LABEL = "ansible_key"  # community.docker's SHA-224 of the content
+VERSION_LABEL = "ansible_version"  # as in community.docker; tells a version from a name that only looks like one
+NAMESPACE = "com.docker.stack.namespace"
 ROUNDS = 100_000
 LARGEST = {"secret": 500 * 1024 - 1, "config": 1000 * 1024 - 1}
 BACKUP_PASSWORD = "swarm.backup.password"
@@ -53,14 +58,24 @@ def compare(kind, found, data):
     if kind == "config":
         return SAME if base64.b64decode(read(found, "Spec.Data") or "") == data else DIFFERENT
     label = (read(found, "Spec.Labels") or {}).get(CONTENT_LABEL, "")
+    if not label and (digest := _select_records(found).get(PEER_CONTENT_LABEL)):
+        return SAME if hmac.compare_digest(hashlib.sha224(data).hexdigest(), digest) else DIFFERENT
     if not re.fullmatch(r"[0-9a-f]{16}:[0-9a-f]{64}", label):
         return UNKNOWN
     return SAME if hmac.compare_digest(fingerprint(data, label.partition(":")[0]), label) else DIFFERENT
 
 
+def _select_records(found: Json) -> dict[str, str]:
+    """Return the labels that record an object's content and version. With other values, they are the user's."""
+    number = (read(found, "Spec.Name") or "").rpartition("_v")[2]
+    forms = {CONTENT_LABEL: ".*", PEER_CONTENT_LABEL: "[0-9a-f]{56}", VERSION_LABEL: re.escape(number)}
+    return {key: value for key, value in labels_of(found).items() if key in forms and re.fullmatch(forms[key], value)}
+
+
 def own_labels(found):
-    """The user's labels, without the content label."""
-    return {key: value for key, value in (read(found, "Spec.Labels") or {}).items() if key != CONTENT_LABEL}
+    """The user's labels, without the records of content and version."""
+    records = _select_records(found)
+    return {key: value for key, value in labels_of(found).items() if key not in records}
 
 
 def make_exclusive(name: str, stack: str) -> str:
@@ -79,6 +94,17 @@ def versions(name, objects, stack=""):
     pattern = re.compile(f"(?:{'|'.join(map(re.escape, stems))})_v([1-9][0-9]*)")
     found = [(pattern.fullmatch(item["Spec"]["Name"]), item) for item in objects]
     return sorted(((int(match.group(1)), item) for match, item in found if match), key=lambda pair: pair[0])
+
+
+def resolve_name(name: str, objects: Mapping[str, Json]) -> str:
+    """Return the name of the newest version of `name`, or `name` itself. `objects` are by name.
+
+    A stack's versions do not count, or the stack `db` could replace everyone's `db_password`. An object with the plain
+    name gives way only to a version that was declared as one, and later."""
+    shared = [item for _number, item in versions(name, objects.values()) if NAMESPACE not in labels_of(item)]
+    if plain := objects.get(name):
+        shared = [it for it in shared if VERSION_LABEL in _select_records(it) and it["CreatedAt"] > plain["CreatedAt"]]
+    return str(shared[-1]["Spec"]["Name"]) if shared else name
 
 
 def users_of(kind, item, services):
@@ -109,18 +135,21 @@ class Wanted:
     versioned: bool = False
     force: bool = False
     templating: str = ""
+    exact: bool | None = False  # None warns about what True would change
 
 
 def create_request(kind, name, wanted):
     """The body that creates a secret or config under this name."""
     labels = {**texts(wanted.labels or {}), **({CONTENT_LABEL: fingerprint(wanted.data)} if kind == "secret" else {})}
+    if wanted.versioned:
+        labels.setdefault(VERSION_LABEL, name.rpartition("_v")[2])
     body = {"Name": name, "Labels": labels, "Data": base64.b64encode(wanted.data).decode()}
     return {**body, "Templating": {"Name": wanted.templating}} if wanted.templating else body
 
 
 def relabelled(found, labels):
     """An object's spec with these labels of the user."""
-    kept = {key: value for key, value in (read(found, "Spec.Labels") or {}).items() if key == CONTENT_LABEL}
+    kept = {key: value for key, value in _select_records(found).items() if key == CONTENT_LABEL or key not in labels}
     return {**found["Spec"], "Labels": {**texts(labels), **kept}}
 
 
@@ -139,6 +168,14 @@ def shown_stored(kind, found):
     if kind == "secret":
         return "(another secret)"
     return shown_content(kind, base64.b64decode(read(found, "Spec.Data") or ""))
+
+
+def _list_leftovers(found: Json, wanted: Wanted) -> list[str]:
+    differs = {
+        "labels": wanted.labels is None and bool(own_labels(found)),
+        "template": (read(found, "Spec.Templating.Name") or "") != wanted.templating,
+    }
+    return [option for option, is_left in differs.items() if is_left]
 
 
 class Blobs:
@@ -170,7 +207,10 @@ class Blobs:
         if newest is None:
             self._create(following, wanted, "created")
             return following
+        left = _list_leftovers(newest, wanted)
         state = compare(self.kind, newest, wanted.data)
+        if state == SAME and wanted.exact and "template" in left:
+            state = DIFFERENT
         if state == UNKNOWN and not wanted.force:
             self.declaration.warnings.append(
                 f"secret {name} was left unchanged: this module did not create it and cannot compare its content. "
@@ -179,9 +219,13 @@ class Blobs:
         if state == DIFFERENT or (state == UNKNOWN and wanted.force):
             if not wanted.versioned:
                 self._remove_for_replacement(newest)
+            elif self.declaration.check:
+                self._warn_of_updates(newest, following)
             self._create(following, wanted, "created" if wanted.versioned else "replaced")
             return following
-        self._relabel(newest, wanted.labels)
+        if left and wanted.exact is None:
+            self.declaration.warnings.append(describe_leftovers(f"{self.kind} {name}", left))
+        self._relabel(newest, (wanted.labels or {}) if wanted.exact else wanted.labels)
         return name
 
     def absent(self, name, versioned=False):
@@ -202,6 +246,12 @@ class Blobs:
             if not users_of(self.kind, item, services):
                 self._remove(item)
 
+    def _warn_of_updates(self, old: Json, new_name: str) -> None:
+        if users := users_of(self.kind, old, self.declaration.ask("/services", [])):
+            self.declaration.warnings.append(
+                f"check mode does not create {self.kind} {new_name}, so it may not show an update of {', '.join(users)}"
+            )
+
     def _create(self, name, wanted, verb):
         labels = texts(wanted.labels or {})
         shown = {f"{self.kind} {name}": {"labels": dict(labels), "content": shown_content(self.kind, wanted.data)}}
@@ -216,8 +266,7 @@ class Blobs:
         if users:
             raise ClientError(
                 f"{self.kind} {name} has different content and is in use by {', '.join(users)}. The content of a "
-                f"{self.kind} cannot change. Set versioned: true and give the services the name that the "
-                f"module returns, or use another name."
+                f"{self.kind} cannot change. Set versioned: true, or use another name."
             )
         self.declaration.before.update(
             {f"{self.kind} {name}": {"labels": own_labels(found), "content": shown_stored(self.kind, found)}}

@@ -21,6 +21,11 @@ def is_job(service: Json) -> bool:
     return not is_command and any(mode.endswith("Job") for mode in service["Spec"]["Mode"])
 
 
+def is_scheduled(service: Json) -> bool:
+    """Return whether a service is a job that runs on a schedule."""
+    return "swarm.job.cron" in (read(service, "Spec.Labels") or {})
+
+
 def require_level(client: Client) -> None:
     """Refuse a cluster that records no runs."""
     require_release(client, LEVEL, "listing and starting job runs")

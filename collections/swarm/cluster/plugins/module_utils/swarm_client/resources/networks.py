@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import ipaddress
 
+from ..api.answers import Json
 from ..api.errors import ApiError, ClientError, Kind
 from ..rules.values import texts
 from .fields import Field, options
-from .patch import plan, read
+from .patch import describe_leftovers, plan, read
 
 OURS = "com.docker.network.driver.overlay."  # options that the cluster adds
 
@@ -61,11 +62,18 @@ FIELDS = (
     Field("labels", "Complete set of network labels.", "dict", "Labels", texts, {}),
 )  # fmt: skip
 OPTIONS = options(FIELDS)
+_CHOSEN_BY_CLUSTER = ("subnets", "ingress")
 
 
 def network_plan(params, current):
     """Plan the network. `current` is its API object, or {} if it does not exist."""
     return plan(OPTIONS, params, current)
+
+
+def with_defaults(params: Json) -> Json:
+    """Return the parameters with the defaults of omitted options."""
+    omitted = [it for it in FIELDS if params.get(it.name) is None and it.name not in _CHOSEN_BY_CLUSTER]
+    return {**params, **{field.name: field.empty for field in omitted}}
 
 
 def create_request(name, wanted):
@@ -103,10 +111,12 @@ def find(declaration, name):
     return None
 
 
-def declare(declaration, name, params, recreate=False):
+def declare(declaration, name, params, recreate=False, exact=False):
     """Create the network if it is missing. With `recreate`, replace an unused network that differs."""
     found = find(declaration, name)
-    change = network_plan(params, found or {})
+    change = network_plan(with_defaults(params) if exact else params, found or {})
+    if exact is None and (left := network_plan(with_defaults(params), change.wanted).after):
+        declaration.warnings.append(describe_leftovers(f"network {name}", list(left)))
     if found is None:
         declaration.note(f"created network {name}", {}, {f"network {name}": {"driver": "overlay", **change.after}})
     elif not change.changed:

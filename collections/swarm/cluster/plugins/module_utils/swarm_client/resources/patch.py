@@ -95,6 +95,14 @@ def differences(options, before, after):
     return lost, gained
 
 
+def describe_leftovers(subject: str, names: list[str]) -> str:
+    """Return the warning about options that `exact` would change. It has no values, because they may be secret."""
+    return (
+        f"{subject} keeps settings that are not declared: {', '.join(sorted(names))}. Set exact: true to reset them "
+        f"(swarm_exact for the playbooks), or exact: false to keep them without this warning."
+    )
+
+
 def plan(options, params, current, blanks=None, whole=False):
     """Apply the given options to a copy of the current spec.
 

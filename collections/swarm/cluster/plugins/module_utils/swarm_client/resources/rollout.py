@@ -107,7 +107,18 @@ def _evaluate_job(service, tasks, mode):
     else:
         desired = max(len({task.get("NodeID") for task in current if task.get("NodeID")}), 1)
     text = describe(service["Spec"].get("Name", ""), complete, desired, "", "", current, "completed")
+    if complete < desired and _has_given_up(service["Spec"], current):
+        text += "\nThe job failed, and its restart policy allows no further attempt."
+        return Verdict(FAILED, text, complete, desired)
     return Verdict(DONE if complete >= desired else PROGRESS, text, complete, desired)
+
+
+def _has_given_up(spec: Json, tasks: list[Json]) -> bool:
+    """Return whether a job's run has ended badly. The leader gives up a task and creates its successor in one step."""
+    policy = read(spec, "TaskTemplate.RestartPolicy") or {}
+    is_limited = policy.get("Condition") == "none" or bool(policy.get("MaxAttempts"))
+    unfinished = [task for task in tasks if task["Status"]["State"] != "complete"]
+    return is_limited and bool(unfinished) and all(task["DesiredState"] == "shutdown" for task in unfinished)
 
 
 def describe(name, running, desired, state, message, tasks, word="running"):

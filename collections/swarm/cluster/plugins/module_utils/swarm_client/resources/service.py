@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import time
 
+from ..api.answers import Json
+from ..api.client import by_name
 from ..api.errors import ApiError, ClientError, Unreachable
 from ..api.polling import poll
 from ..api.reading import Access
-from ..rules.values import SECOND
-from . import rollout, volumes
-from .patch import Option, plan, read, write
+from ..rules.values import SECOND, text_of, texts
+from . import blobs, jobs, rollout, volumes
+from .patch import Option, Plan, describe_leftovers, labels_of, plan, read, write
 from .registry_logins import LOGIN_LABEL, LoginOptions, Logins, parse_registry
 from .service_table import OPTIONS
 from .service_values import BLANKS, MODES, image_name, mode_of, mode_options, octal, set_of_objects, with_label_options
@@ -52,6 +54,16 @@ def service_plan(name, params, current, whole=False):
         change.wanted.setdefault("Mode", {MODES[mode][0]: {}})
         change.before, change.after = {}, {"mode": mode, **change.after}
     return change
+
+
+def _require_whole(name: str, params: Json, current: Json | None) -> None:
+    """Refuse `exact` for parameters that only adjust a service, which would lose its mounts and everything else."""
+    remedy = "To change only some options, set exact: false."
+    if not params["image"]:
+        raise ClientError(f"service {name}: exact needs the whole service, including its image. {remedy}")
+    stack = labels_of(current or {}).get(blobs.NAMESPACE)
+    if stack and blobs.NAMESPACE not in (params["labels"] or {}):
+        raise ClientError(f"service {name} belongs to the stack {stack}, and exact would undo its file. {remedy}")
 
 
 def _without_login(spec):
@@ -115,6 +127,27 @@ class Services:
     def find(self, name):
         """Return the service with exactly this name, or None."""
         return self._access.named("/services", name)
+
+    def plan_declared(self, name: str, params: Json, current: Json | None, exact: bool | None) -> Plan:
+        """Plan a declared service. `exact` resets omitted options. If it is None, a warning names them."""
+        params = self.resolved(name, params)
+        whole = self.with_default_label({**params, "labels": params["labels"] or {}}, current)
+        if exact:
+            _require_whole(name, params, current)
+            return service_plan(name, whole, current, whole=True)
+        change = service_plan(name, params if params["labels"] is None else whole, current)
+        if exact is None:
+            rest = service_plan(name, {**whole, "image": read(change.wanted, IMAGE)}, change.wanted, whole=True)
+            if rest.changed:
+                self.warnings.append(describe_leftovers(f"service {name}", list(rest.after)))
+        return change
+
+    def is_failed_job(self, service: Json) -> bool:
+        """Return whether a service is a job that has failed, and that the cluster will not run again."""
+        if not jobs.is_job(service) or jobs.is_scheduled(service):
+            return False
+        _service, verdict = self.observe(service["Spec"]["Name"])
+        return verdict.kind == rollout.FAILED
 
     def with_default_label(self, params, current):
         """Add the label for managed volumes if the cluster's default would keep it, so that it is no difference."""
@@ -254,7 +287,18 @@ class Services:
         for option, (kind, path, prefix) in REFERENCES.items():
             if params[option]:
                 params[option] = [self._reference(name, entry, kind, path, prefix) for entry in params[option]]
+            for label in blobs.list_naming_labels(kind.lower(), texts(params["labels"] or {})):
+                given = [part.strip() for part in text_of(params["labels"][label]).split(",")]
+                newest = [self._find_blob(path, part)[0] for part in given]
+                if newest != given:
+                    params["labels"] = {**params["labels"], label: ",".join(newest)}
         return params
+
+    def _find_blob(self, path: str, name: str) -> tuple[str, Json | None]:
+        """Return the name of the secret or config that `name` means, and the object if it exists."""
+        objects = {item["Spec"]["Name"]: item for item in self._access.ask(path, [], filters=by_name(name))}
+        meant = blobs.resolve_name(name, objects)
+        return meant, objects.get(meant)
 
     def _network(self, name):
         try:
@@ -266,10 +310,10 @@ class Services:
             raise
 
     def _reference(self, service, entry, kind, path, prefix):
-        found = self._access.named(path, entry["name"])
+        meant, found = self._find_blob(path, entry["name"])
         if not found and not self.check:
             raise ClientError(f"service {service}: there is no {kind.lower()} {entry['name']}; create it first")
-        return reference_to(entry, kind, found["ID"] if found else "", prefix)
+        return {**reference_to(entry, kind, found["ID"] if found else "", prefix), f"{kind}Name": meant}
 
     def remove(self, service, wait, timeout, skip_lost=False):
         """Remove the service. With `wait`, wait until its tasks are gone. `skip_lost` only warns of those on hosts that

@@ -71,7 +71,9 @@ def _files(kind, describe, where, *more):
         f"{kind}s",
         f"{describe}. Replaces the existing list.",
         f"{_SPEC}.{kind.capitalize()}s",
-        Field("name", f"Name of the {kind}.", required=True),
+        Field(
+            "name", f"Name of the {kind}. The plain name of a versioned one means its latest version.", required=True
+        ),
         Field("target", f"File name in the container. The default is {where}."),
         Field("uid", "User ID of the file's owner.", default="0"),
         Field("gid", "Group ID of the file.", default="0"),

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from ..api.errors import ClientError
+from .blobs import NAMESPACE as NAMESPACE
 from .blobs import list_naming_labels
 from .fields import defaults
 from .service_table import FIELDS
 
-NAMESPACE = "com.docker.stack.namespace"
 IMAGE_LABEL = "com.docker.stack.image"
 KINDS = ("secret", "config")
 PAUSED = ("paused", "rollback_paused")

@@ -48,7 +48,8 @@ def find_missing_externals(desired: Desired, state: State) -> Iterator[tuple[str
         mounted = {it.get("key") for given in desired.services.values() for it in given.get(f"{kind}s") or ()}
         for key, entry in entries.items():
             is_needed = kind == "network" or key in mounted or not desired.stack_file
-            if entry["external"] and is_needed and (name := entry["name"]) not in found:
+            name = entry["name"] if kind == "network" else blobs.resolve_name(entry["name"], found)
+            if entry["external"] and is_needed and name not in found:
                 yield desired.places[f"{kind}s/{key}"], kind, name
 
 
@@ -117,7 +118,7 @@ def _plan_blob(kind: str, key: str, desired: Desired, state: State, options: Opt
     share the numbers, but each project has its own versions."""
     entry = desired.get_blobs(kind)[key]
     if entry["external"]:
-        return str(entry["name"])
+        return blobs.resolve_name(entry["name"], state.blobs[kind])
     data, templating = base64.b64decode(desired.contents[f"{kind}s/{key}"]), "golang" if entry["template"] else ""
     versions = [(0, {}), *blobs.versions(entry["name"], state.blobs[kind].values(), state.stack)]
     is_usable = _is_shared_version if desired.stack_file else _is_own_version

@@ -33,7 +33,7 @@ GROUPS = {
     "`upgrade.yml`": "upgrade",
     "`backup.yml`, `restore.yml`": "backup restore snapshot",
     "`rotate_ca.yml`, `rotate_tokens.yml`": "rotate revoke",
-    "`services.yml`": "services registry with",
+    "`services.yml`": "services registry with exact",
     "`adopt.yml`": "adopt",
     "`netcheck.yml`, `reset.yml`": "netcheck reset",
 }

@@ -8,10 +8,13 @@
 
 - name: Declare networks, secrets, configs and services
   hosts: swarm_answering[0]
+  strategy: linear
   become: true
   become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
   vars:
+    # Without the option, a module names what is left over.
+    services_exact: "{{ {'exact': true} if swarm_exact | bool else {} }}"
     services_logins:
       registry_auth: "{{ swarm_registry_auth }}"
       with_registry_auth: "{{ swarm_with_registry_auth | bool }}"
@@ -20,14 +23,14 @@
   tasks:
     - name: Declare networks
       swarm.cluster.swarm_network:
-      args: "{{ item }}"
+      args: "{{ services_exact | combine(item) }}"
       loop: "{{ swarm_services_networks }}"
       loop_control:
         label: "{{ item.name }}"
 
     - name: Declare secrets
       swarm.cluster.swarm_secret:
-      args: "{{ item }}"
+      args: "{{ services_exact | combine(item) }}"
       loop: "{{ swarm_services_secrets }}"
       loop_control:
         label: "{{ item.name }}"
@@ -35,7 +38,7 @@
 
     - name: Declare configs
       swarm.cluster.swarm_config:
-      args: "{{ item }}"
+      args: "{{ services_exact | combine(item) }}"
       loop: "{{ swarm_services_configs }}"
       loop_control:
         label: "{{ item.name }}"
@@ -43,14 +46,17 @@
     # These loops count, because Ansible prints a loop's items, and an item may hold credentials.
     - name: Declare stacks
       swarm.cluster.swarm_stack:
-      args: "{{ services_logins | combine(swarm_services_stacks[item]) }}"
+      args: "{{ services_logins | combine(services_prune, swarm_services_stacks[item]) }}"
+      vars:
+        services_prune:
+          prune: "{{ swarm_exact | bool and not swarm_services_stacks[item].services | default([]) }}"
       loop: "{{ range(swarm_services_stacks | length) | list }}"
       loop_control:
         label: "{{ swarm_services_stacks[item].name }}"
 
     - name: Declare services
       swarm.cluster.swarm_service:
-      args: "{{ services_logins | combine(swarm_services_declared[item]) }}"
+      args: "{{ services_logins | combine(services_exact, swarm_services_declared[item]) }}"
       loop: "{{ range(swarm_services_declared | length) | list }}"
       loop_control:
         label: "{{ swarm_services_declared[item].name }}"

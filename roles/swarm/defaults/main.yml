@@ -153,6 +153,7 @@ swarm_services_declared: >-
   {{ services_declared if q("ansible.builtin.varnames", "^services_declared$")
      else [] }}
 swarm_registry_auth: []
+swarm_exact: false
 swarm_with_registry_auth: false
 swarm_adopt_from: >-
   {{ adopt_from if q("ansible.builtin.varnames", "^adopt_from$")

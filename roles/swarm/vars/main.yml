@@ -444,6 +444,12 @@ swarm_variables:
     type: list
     elements: dict
     default: []
+  swarm_exact:
+    description: >-
+      Whether deleting a line undoes it. C(services.yml) then resets the options that an item omits, and prunes its
+      stacks. Otherwise a warning names what is left over.
+    type: bool
+    default: false
   swarm_with_registry_auth:
     description: Whether to use the credentials of C(docker login) for other registries. C(adopt.yml) uses it too.
     type: bool

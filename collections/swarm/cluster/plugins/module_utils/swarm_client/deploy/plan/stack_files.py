@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from ...resources import repositories
 from ...resources.stack_successors import describe_second_writer, find_inherited_data, is_in_the_way, shares_data
-from ..changes import TWO_WRITERS, Plan, Remove
+from ..changes import NOT_APPLIED, TWO_WRITERS, Plan, Remove
 from ..checks import ownership
 from ..desired import Desired, Options
 from ..state import State
@@ -42,5 +42,8 @@ def plan_stack_file(desired: Desired, state: State, options: Options) -> Plan:
     if options.prune:
         plan.changes += [Remove("service", name, orphan) for name, orphan in orphans.items()]
         plan_removals(desired, state, names, options, plan)
+    else:
+        for name in orphans:
+            plan.warn(NOT_APPLIED, name, f"service {name} is not in the files; prune: true removes it")
     route_moves.review_route_moves(None, state, plan)
     return plan

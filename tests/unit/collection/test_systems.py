@@ -170,7 +170,7 @@ def test_a_host_with_an_agent_is_asked_for_no_further_modules(tmp_path: Path, mo
 def test_modules_find_the_programs_of_root_if_sudo_keeps_the_users_path(name: str, monkeypatch) -> None:
     program = importlib.import_module(f"ansible_collections.swarm.cluster.plugins.modules.swarm_{name}")
     monkeypatch.setenv("PATH", "/usr/bin")
-    monkeypatch.setattr(program, "AnsibleModule", lambda **options: sys.exit())
+    monkeypatch.setattr(program, "SwarmModule", lambda **options: sys.exit())
     with pytest.raises(SystemExit):
         program.main()
     assert "/usr/sbin" in os.get_exec_path()

@@ -39,3 +39,42 @@ action_groups:
     - swarm_task_info
     - swarm_volume
     - swarm_volume_info
+# Each module runs through an action plugin, which checks its options. These have none of their own.
+plugin_routing:
+  modules:
+    swarm_absence: {action_plugin: swarm.cluster.checked}
+    swarm_access: {action_plugin: swarm.cluster.checked}
+    swarm_access_info: {action_plugin: swarm.cluster.checked}
+    swarm_certificate: {action_plugin: swarm.cluster.checked}
+    swarm_cluster: {action_plugin: swarm.cluster.checked}
+    swarm_config_info: {action_plugin: swarm.cluster.checked}
+    swarm_context: {action_plugin: swarm.cluster.checked}
+    swarm_disk: {action_plugin: swarm.cluster.checked}
+    swarm_disk_info: {action_plugin: swarm.cluster.checked}
+    swarm_engine: {action_plugin: swarm.cluster.checked}
+    swarm_env_info: {action_plugin: swarm.cluster.checked}
+    swarm_export_host_info: {action_plugin: swarm.cluster.checked}
+    swarm_export_info: {action_plugin: swarm.cluster.checked}
+    swarm_firewall: {action_plugin: swarm.cluster.checked}
+    swarm_image: {action_plugin: swarm.cluster.checked}
+    swarm_info: {action_plugin: swarm.cluster.checked}
+    swarm_join_token: {action_plugin: swarm.cluster.checked}
+    swarm_join_token_info: {action_plugin: swarm.cluster.checked}
+    swarm_loss_info: {action_plugin: swarm.cluster.checked}
+    swarm_maintenance: {action_plugin: swarm.cluster.checked}
+    swarm_netcheck: {action_plugin: swarm.cluster.checked}
+    swarm_network_info: {action_plugin: swarm.cluster.checked}
+    swarm_node: {action_plugin: swarm.cluster.checked}
+    swarm_node_info: {action_plugin: swarm.cluster.checked}
+    swarm_offsite: {action_plugin: swarm.cluster.checked}
+    swarm_problem_info: {action_plugin: swarm.cluster.checked}
+    swarm_quorum: {action_plugin: swarm.cluster.checked}
+    swarm_ready: {action_plugin: swarm.cluster.checked}
+    swarm_reboot: {action_plugin: swarm.cluster.checked}
+    swarm_recovery: {action_plugin: swarm.cluster.checked}
+    swarm_restore: {action_plugin: swarm.cluster.checked}
+    swarm_secret_info: {action_plugin: swarm.cluster.checked}
+    swarm_service_info: {action_plugin: swarm.cluster.checked}
+    swarm_task_info: {action_plugin: swarm.cluster.checked}
+    swarm_volume: {action_plugin: swarm.cluster.checked}
+    swarm_volume_info: {action_plugin: swarm.cluster.checked}

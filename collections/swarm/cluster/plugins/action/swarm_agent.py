@@ -8,10 +8,10 @@ from __future__ import annotations
 import hashlib
 import os
 
-from ansible.plugins.action import ActionBase
+from ansible_collections.swarm.cluster.plugins.plugin_utils.checked_action import CheckedAction
 
 
-class ActionModule(ActionBase):
+class ActionModule(CheckedAction):
     """Runs on the controller, since the archive is there."""
 
     TRANSFERS_FILES = True
@@ -20,7 +20,7 @@ class ActionModule(ActionBase):
         """Run the module. If it needs the archive, copy the archive and run the module again."""
         super().run(tmp, task_vars)
         arguments = dict(self._task.args)
-        asked = self._execute_module(module_args=arguments, task_vars=task_vars)
+        asked = self.call_module(arguments, task_vars)
         if asked.get("failed") or not asked.pop("needs_archive", False):
             return asked
         self._make_tmp_path()
@@ -34,6 +34,6 @@ class ActionModule(ActionBase):
             with open(archive, "rb") as file:
                 checksum = hashlib.sha256(file.read()).hexdigest()
             brought = {**arguments, "remote_archive": copy, "checksum": checksum}
-            return self._execute_module(module_args=brought, task_vars=task_vars)
+            return self.call_module(brought, task_vars)
         finally:
             self._remove_tmp_path(self._connection._shell.tmpdir)

@@ -8,10 +8,10 @@ from __future__ import annotations
 from typing import Any
 
 from ansible.errors import AnsibleActionFail
-from ansible.plugins.action import ActionBase
 from ansible_collections.swarm.cluster.plugins.module_utils.adoption import describe_finding
 from ansible_collections.swarm.cluster.plugins.module_utils.adoption_file import assemble_file, rehearse_import
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.findings import Consent
+from ansible_collections.swarm.cluster.plugins.plugin_utils.checked_action import CheckedAction
 from ansible_collections.swarm.cluster.plugins.plugin_utils.export_files import encode_given, write_export
 
 OPTIONS = {
@@ -23,7 +23,7 @@ OPTIONS = {
 }
 
 
-class ActionModule(ActionBase):
+class ActionModule(CheckedAction):
     """Runs on the controller."""
 
     def run(self, tmp: None = None, task_vars: dict[str, Any] | None = None) -> dict[str, Any]:

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import errno
 import os
+import re
 import subprocess
 import tempfile
 
@@ -39,7 +40,6 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.project
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.stack_variables import (
     Stored,
     decode_option,
-    encode_option,
 )
 from ansible_collections.swarm.cluster.plugins.plugin_utils.community_docker import listed
 from ansible_collections.swarm.cluster.plugins.plugin_utils.declaring import Declaring
@@ -91,13 +91,10 @@ def _may_use_stored(request, env_files):
     return bool(project.findings.blanks or None in values or has_env_files or feeds_files)
 
 
-def _unlogged(options):
-    """The host logs a module's options, except `contents`. So that option carries a stack with stored values, or
-    with values that are in the content of a config."""
-    facts = options.get("desired", {}).get("variables", {})
-    if not facts.get("has_stored") and not any(it["value"] and not it["service"] for it in facts.get("uses", ())):
-        return options
-    return {**options, "desired": {}, "contents": {**options["contents"], "desired": encode_option(options["desired"])}}
+def _list_file_values(data):
+    """Return what may be a secret in an env file, a Compose file or a config: each line's value, or else the line."""
+    lines = data.decode(errors="replace").splitlines()
+    return [re.split("=|: ", line, maxsplit=1)[-1].partition(" #")[0].strip("	 \"'") for line in lines]
 
 
 class ActionModule(Declaring):
@@ -108,6 +105,7 @@ class ActionModule(Declaring):
 
     def run(self, tmp=None, task_vars=None):
         """Begin again if the module has found stored variables that the files were read without."""
+        self._asks_for_variables = bool(self._task.async_val)  # a job in the background cannot begin again
         result = super().run(tmp, task_vars)
         if self._asks_for_variables or not result.get("variables_changed"):
             return result
@@ -146,6 +144,7 @@ class ActionModule(Declaring):
             is_stack_file,
             self._bytes if compose is None else lambda path: self._on_host(path, task_vars),
         )
+        self.hidden.update(map(str, (options.get("env") or {}).values()))
         env_files = self._found(options.get("env_files"))
         found = self._translated(request, env_files, options, task_vars)
         if compose is not None:  # the files are on the host
@@ -156,7 +155,7 @@ class ActionModule(Declaring):
 
     def _recall(self, key, question, options, task_vars):
         """Ask the module what the cluster knows of the stack, and return this key of its answer. Raises ClientError."""
-        answer = super().execute({**options, "recall": True, "desired": question}, task_vars)
+        answer = self.call_module({**options, "recall": True, "desired": question}, task_vars)
         if key not in answer:
             raise ClientError(answer.get("msg"))
         return answer[key]
@@ -172,7 +171,9 @@ class ActionModule(Declaring):
 
     def execute(self, options, task_vars):
         """Call the module. If it must build images, send it their contexts or the images, and call it again."""
-        result = super().execute(_unlogged(options), task_vars)
+        if self._task.async_val and options.get("desired", {}).get("builds"):
+            raise AnsibleActionFail("a stack that builds images or sends folders needs the controller; remove async")
+        result = super().execute(options, task_vars)
         if not result.get("missing_contexts"):
             return result
         folder = self._connection._shell.tmpdir or self._make_tmp_path()
@@ -193,7 +194,7 @@ class ActionModule(Declaring):
                     else:
                         contexts[digest] = self._sent(digest, folder)
                 self._fixup_perms2([folder, *filter(None, contexts.values())])
-                result = super().execute(_unlogged({**options, "contexts": contexts}), task_vars)
+                result = super().execute({**options, "contexts": contexts}, task_vars)
                 if result.get("needs_all_layers") and not is_whole:
                     result, is_whole = {"missing_contexts": list(contexts)}, True
             return result
@@ -274,4 +275,8 @@ class ActionModule(Declaring):
 
     def _bytes(self, path):
         """Read a file on the controller, and decrypt it if it uses Ansible Vault."""
-        return read_local_file(self._loader.get_real_file(path) if os.path.isfile(path) else path)
+        readable = self._loader.get_real_file(path) if os.path.isfile(path) else path
+        data = read_local_file(readable)
+        if not os.path.samefile(readable, path):
+            self.hidden.update(_list_file_values(data))
+        return data

@@ -7,11 +7,11 @@ from __future__ import annotations
 
 import base64
 
-from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils.declare import Declaration, run_and_exit
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.blobs import Blobs, Wanted
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.label_rules import Place
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_module import SwarmModule
 
 BLOB_SPEC = {
     "name": {"type": "str", "required": True},
@@ -57,7 +57,7 @@ class Blob(Declaration):
 def run(kind, extra_spec=None):
     """Run swarm_secret or swarm_config. A secret's content is never shown."""
     shown = {"type": "str"} if kind == "config" else {"type": "str", "no_log": True}
-    module = AnsibleModule(
+    module = SwarmModule(
         argument_spec={**CONNECTION_SPEC, **BLOB_SPEC, "data": shown, "data_base64": shown, **(extra_spec or {})},
         required_if=[("state", "present", ("data", "data_base64"), True)],
         mutually_exclusive=[("data", "data_base64")],

@@ -5,10 +5,10 @@
 
 from __future__ import annotations
 
-from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC, Client
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.patch import labels_of
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_module import SwarmModule
 
 LISTING_SPEC = {
     "name": {"type": "list", "elements": "str"},
@@ -18,7 +18,7 @@ LISTING_SPEC = {
 
 def has_labels(labels, wanted):
     """Whether all wanted labels match. A wanted value of None matches any value."""
-    return all(key in labels and value in (None, labels[key]) for key, value in (wanted or {}).items())
+    return all(key in labels and (value is None or str(value) == labels[key]) for key, value in (wanted or {}).items())
 
 
 def filter_items(items, names, wanted, get_names):
@@ -50,7 +50,7 @@ def run_info_module(key, read, get_names=spec_names, extra_spec=None, order=None
 
     In check mode, the list is empty if there is no cluster yet.
     """
-    module = AnsibleModule(
+    module = SwarmModule(
         argument_spec={**CONNECTION_SPEC, **LISTING_SPEC, **(extra_spec or {})}, supports_check_mode=True
     )
     params = module.params

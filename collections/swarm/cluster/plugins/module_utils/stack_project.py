@@ -52,7 +52,6 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resourc
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.registry_logins import LoginOptions
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.stack_variables import (
     VariablesChanged,
-    decode_option,
     encode_option,
     read_variables,
 )
@@ -123,9 +122,7 @@ class Stack(Declaration):
         params = self.params
         self._is_absent = params["state"] == "absent"
         stack_file = self._is_absent or params["mode"] == "stack"
-        contents = dict(params["contents"] or {})
-        desired = decode_option(contents.pop("desired")) if "desired" in contents else params["desired"]
-        files = {} if self._is_absent else {**desired, "contents": contents}
+        files = {} if self._is_absent else {**params["desired"], "contents": params["contents"] or {}}
         self._desired = Desired(params["name"], stack_file=stack_file, **files)
         try:
             self._desired = select_services(self._desired, params["services"] or (), params["no_deps"], params["prune"])

@@ -97,7 +97,6 @@ floating_address:
 import time
 from typing import Any
 
-from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC, Client
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.data.folder_reading import (
@@ -110,6 +109,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operati
 )
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.routes import ROUTER_LABEL
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.remedies import Action
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_module import SwarmModule
 
 
 def check(client: Client, absence: Absence, params: dict[str, Any]) -> dict[str, Any]:
@@ -150,7 +150,7 @@ def run(client: Client, params: dict[str, Any], check_mode: bool) -> dict[str, A
 
 
 def main() -> None:
-    module = AnsibleModule(
+    module = SwarmModule(
         argument_spec={
             **CONNECTION_SPEC,
             "name": {"type": "str", "required": True},

@@ -111,13 +111,13 @@ managers:
 
 from typing import Any
 
-from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC, Client
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import (
     ClientError,
     Kind,
 )
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations import access
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_module import SwarmModule
 
 
 def diff_of(before: dict[str, Any] | None, after: dict[str, Any] | None) -> dict[str, Any]:
@@ -127,21 +127,21 @@ def diff_of(before: dict[str, Any] | None, after: dict[str, Any] | None) -> dict
     return {"before": declared(before), "after": declared(after)}
 
 
-def remove(module: AnsibleModule, client: Client, result: dict[str, Any]) -> None:
+def remove(module: SwarmModule, client: Client, result: dict[str, Any]) -> None:
     if key := access.find_key(client, module.params["name"]):
         if not module.check_mode:
             access.remove_key(client, key["Name"])
         result.update(changed=True, diff=diff_of(key, None))
 
 
-def report_change(module: AnsibleModule, change: access.KeyChange, result: dict[str, Any]) -> None:
+def report_change(module: SwarmModule, change: access.KeyChange, result: dict[str, Any]) -> None:
     result.update(changed=not change.before or bool(change.changes), diff=diff_of(change.before, change.key))
     result.update(key=change.key, exposes=list(change.exposes))
     for warning in change.warnings:
         module.warn(warning)
 
 
-def extend_key(module: AnsibleModule, client: Client, result: dict[str, Any]) -> None:
+def extend_key(module: SwarmModule, client: Client, result: dict[str, Any]) -> None:
     params = module.params
     if unused := [option for option in ("public_key", "role", "stacks") if params[option] is not None]:
         module.fail_json(msg=f"state=granted does not change {', '.join(unused)}; omit that, or use state=present")
@@ -154,7 +154,7 @@ def extend_key(module: AnsibleModule, client: Client, result: dict[str, Any]) ->
     report_change(module, change, result)
 
 
-def declare(module: AnsibleModule, client: Client, result: dict[str, Any]) -> None:
+def declare(module: SwarmModule, client: Client, result: dict[str, Any]) -> None:
     params, expires = module.params, module.params["expires"]
     grant = {option: params[option] for option in ("role", "stacks", "allow")}
     change = access.put_key(
@@ -177,7 +177,7 @@ def declare(module: AnsibleModule, client: Client, result: dict[str, Any]) -> No
 
 
 def main() -> None:
-    module = AnsibleModule(
+    module = SwarmModule(
         argument_spec={
             **CONNECTION_SPEC,
             "name": {"type": "str", "required": True},

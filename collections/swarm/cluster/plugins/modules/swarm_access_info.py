@@ -46,14 +46,14 @@ access_keys:
       UpdatedAt: "2030-01-31T12:00:00.000000000Z"
 """
 
-from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils.info_module import read_or_fail
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations.access import list_keys
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_module import SwarmModule
 
 
 def main() -> None:
-    module = AnsibleModule(argument_spec=CONNECTION_SPEC, supports_check_mode=True)
+    module = SwarmModule(argument_spec=CONNECTION_SPEC, supports_check_mode=True)
     keys = read_or_fail(module, list_keys, without_cluster=[])
     module.exit_json(changed=False, access_keys=keys)
 

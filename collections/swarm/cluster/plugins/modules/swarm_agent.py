@@ -215,7 +215,6 @@ import os
 import shutil
 from typing import NamedTuple
 
-from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import (
     access_user,
     agent_units,
@@ -238,6 +237,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.pageunit import Page
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import SOCKET, Client
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.polling import poll
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_module import SwarmModule
 
 STATE_DIR = "/var/lib/swarm-agent"
 
@@ -543,7 +543,7 @@ def companions(module):
 
 def main():
     complete_path()
-    module = AnsibleModule(
+    module = SwarmModule(
         argument_spec={
             "state": {"type": "str", "choices": ["present", "absent"], "default": "present"},
             "state_dir": {"type": "path"},

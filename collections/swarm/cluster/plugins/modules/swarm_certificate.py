@@ -131,8 +131,9 @@ import ipaddress
 import os
 import traceback
 
-from ansible.module_utils.basic import AnsibleModule, missing_required_lib
+from ansible.module_utils.basic import missing_required_lib
 from ansible_collections.swarm.cluster.plugins.module_utils.files import write_atomically
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_module import SwarmModule
 
 try:
     from cryptography import x509
@@ -309,7 +310,7 @@ def declare(module, now):
 
 
 def main():
-    module = AnsibleModule(
+    module = SwarmModule(
         argument_spec={
             "kind": {"type": "str", "choices": ["root", "node"], "default": "root"},
             "cert": {"type": "path", "required": True},

@@ -377,7 +377,6 @@ actions:
 """
 
 
-from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import label_settings
 from ansible_collections.swarm.cluster.plugins.module_utils.declare import run_and_exit
 from ansible_collections.swarm.cluster.plugins.module_utils.local_node import MEMBERSHIP_SPEC, LocalNode
@@ -396,6 +395,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.v
     format_duration,
     texts,
 )
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_module import SwarmModule
 
 NOTICE = 25  # seconds until a host has told the managers of a newly installed wireguard-go
 TOO_OLD = f"this host's agent is too old to encrypt all traffic; upgrade it with {Action.UPGRADE()}"
@@ -621,7 +621,7 @@ class Cluster(LocalNode):
 
 
 def main():
-    module = AnsibleModule(
+    module = SwarmModule(
         argument_spec={
             **CONNECTION_SPEC,
             **MEMBERSHIP_SPEC,

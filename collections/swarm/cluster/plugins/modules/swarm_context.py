@@ -61,12 +61,12 @@ path:
   sample: /root/.docker/contexts/meta/6f6d…/meta.json
 """
 
-from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils.contexts import CONFIG, DESCRIPTION, ENDPOINT, Context
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_module import SwarmModule
 
 
 def main():
-    module = AnsibleModule(
+    module = SwarmModule(
         argument_spec={
             "name": {"type": "str", "default": "swarm"},
             "endpoint": {"type": "str", "default": ENDPOINT},

@@ -86,10 +86,10 @@ freed:
 from collections.abc import Mapping
 from typing import Any
 
-from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC, Client
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations import disks
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_module import SwarmModule
 
 OPTIONS = {
     "state": {"type": "str", "choices": ["pruned", "released"], "required": True},
@@ -104,7 +104,7 @@ def describe_copy(copy: Mapping[str, Any]) -> dict[str, Any]:
     return {field.lower(): copy[field] for field in ("ID", "Hostname", "Volume", "Size", "Standing", "Reason")}
 
 
-def prune_copies(module: AnsibleModule, client: Client, result: dict[str, Any]) -> None:
+def prune_copies(module: SwarmModule, client: Client, result: dict[str, Any]) -> None:
     """Delete the copies, and add each to the result at once, so that a failure reports them too."""
     params = module.params
     plan = disks.plan_prune(client, params["node"], params["volume"], params["copies"], last_copy=params["last_copy"])
@@ -123,7 +123,7 @@ def prune_copies(module: AnsibleModule, client: Client, result: dict[str, Any]) 
     result["diff"] = {"before": {"copies": result["kept"] + result["deleted"]}, "after": {"copies": result["kept"]}}
 
 
-def release_reserve(module: AnsibleModule, client: Client, result: dict[str, Any]) -> None:
+def release_reserve(module: SwarmModule, client: Client, result: dict[str, Any]) -> None:
     params = module.params
     if params["volume"] is not None or params["copies"] is not None or params["last_copy"]:
         raise ClientError("volume, copies and last_copy need state: pruned")
@@ -132,7 +132,7 @@ def release_reserve(module: AnsibleModule, client: Client, result: dict[str, Any
 
 
 def main() -> None:
-    module = AnsibleModule(
+    module = SwarmModule(
         argument_spec={**CONNECTION_SPEC, **OPTIONS},
         required_if=[("state", "released", ["node"])],
         supports_check_mode=True,

@@ -62,10 +62,10 @@ errors:
 
 from typing import Any
 
-from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils.info_module import read_or_fail
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations import disks
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_module import SwarmModule
 
 FIELDS = ("paths", "size", "used", "free", "inodes", "free_inodes", "reserve", "full_reserve")
 
@@ -77,7 +77,7 @@ def describe_disk(hostname: str, disk: dict[str, Any]) -> dict[str, Any]:
 
 
 def main() -> None:
-    module = AnsibleModule(argument_spec={**CONNECTION_SPEC, "node": {"type": "str"}}, supports_check_mode=True)
+    module = SwarmModule(argument_spec={**CONNECTION_SPEC, "node": {"type": "str"}}, supports_check_mode=True)
     hosts = read_or_fail(module, lambda client: disks.read_usage(client, module.params["node"]))
     errors = [f"{host['Hostname']}: {text}" for host in hosts for text in host["Errors"]]
     for text in errors:

@@ -113,7 +113,6 @@ import contextlib
 import re
 from collections.abc import Iterator
 
-from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import engineconfig, system_survey
 from ansible_collections.swarm.cluster.plugins.module_utils.engine_changes import EngineChanges
 from ansible_collections.swarm.cluster.plugins.module_utils.hostfacts import (
@@ -125,6 +124,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.packages import PROG
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import Client
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.polling import poll
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_module import SwarmModule
 from ansible_collections.swarm.cluster.plugins.module_utils.systemd import Unit
 
 RELOAD_SECONDS = 30
@@ -227,7 +227,7 @@ def runs_another(module):
 
 
 @contextlib.contextmanager
-def keep_containers_stopped(module: AnsibleModule) -> Iterator[None]:
+def keep_containers_stopped(module: SwarmModule) -> Iterator[None]:
     """Keep a restart of the engine in the block from starting the containers that their owner has stopped."""
     engine, policies = Client(ENGINE_SOCKET, 60), {}
     try:
@@ -303,7 +303,7 @@ def restore(module, unit, record, before):
 
 def main():
     complete_path()
-    module = AnsibleModule(
+    module = SwarmModule(
         argument_spec={
             "state": {"type": "str", "choices": ["present", "restored"], "default": "present"},
             "version": {"type": "str"},

@@ -121,7 +121,6 @@ actions:
   sample: [added variable DB_PASSWORD]
 """
 
-from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils.declare import Declaration, run_and_exit
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
@@ -140,6 +139,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resourc
     plan_changes,
     read_variables,
 )
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_module import SwarmModule
 
 LEVEL_SECONDS = 30
 
@@ -212,7 +212,7 @@ class Env(Declaration):
 
 
 def main() -> None:
-    module = AnsibleModule(
+    module = SwarmModule(
         argument_spec={
             **CONNECTION_SPEC,
             "stack": {"type": "str", "required": True},

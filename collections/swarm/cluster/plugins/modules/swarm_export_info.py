@@ -57,14 +57,14 @@ export:
     tasks: [{Service: web, Slot: 1, Hostname: host1, State: running}]
 """
 
-from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils.adoption import export
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import Client
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_module import SwarmModule
 
 
 def main():
-    module = AnsibleModule(
+    module = SwarmModule(
         argument_spec={
             "socket": {"type": "path", "default": "/run/docker.sock"},
             "timeout": {"type": "int", "default": 60},

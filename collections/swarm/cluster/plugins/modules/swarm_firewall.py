@@ -87,12 +87,12 @@ actions:
 import ipaddress
 from typing import Any
 
-from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import firewall_hosts, router_firewall
 from ansible_collections.swarm.cluster.plugins.module_utils.firewall_wishes import Wishes, ports_by_protocol
 from ansible_collections.swarm.cluster.plugins.module_utils.hostfacts import complete_path
 from ansible_collections.swarm.cluster.plugins.module_utils.netcheck import ports_with
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules import router_vrrp
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_module import SwarmModule
 
 
 def read_wishes(asked: dict[str, Any]) -> Wishes:
@@ -112,7 +112,7 @@ def read_wishes(asked: dict[str, Any]) -> Wishes:
 
 def main() -> None:
     complete_path()
-    module = AnsibleModule(
+    module = SwarmModule(
         argument_spec={
             "state": {"type": "str", "choices": ["present", "absent"], "default": "present"},
             "hosts": {"type": "dict", "default": {}},

@@ -163,7 +163,6 @@ ansible_facts:
 
 import os
 
-from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import (
     agent_python,
     engineconfig,
@@ -178,6 +177,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils import (
 )
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import Client
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules import address_choice
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_module import SwarmModule
 from ansible_collections.swarm.cluster.plugins.module_utils.systemd import Unit
 
 ENGINE_CONFIG = "/etc/docker/daemon.json"
@@ -210,7 +210,7 @@ def check_router(module, facts):
 
 
 def main():
-    module = AnsibleModule(
+    module = SwarmModule(
         argument_spec={
             "address": {"type": "str", "default": ""},
             "reached_by": {"type": "str", "default": ""},

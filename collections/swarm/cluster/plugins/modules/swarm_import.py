@@ -129,7 +129,6 @@ import base64
 import difflib
 from functools import partial
 
-from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils.adoption import (
     describe_finding,
     resolve_ids,
@@ -163,6 +162,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resourc
 )
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.volumes import list_managed_volumes
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.findings import Consent, Finding
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_module import SwarmModule
 
 
 class Import(Declaration):
@@ -374,15 +374,8 @@ class Import(Declaration):
             self.note(f"created service {name}", {}, {f"service {name}": image})
 
 
-class UnloggedModule(AnsibleModule):
-    """An export has variables and configs. With `no_log`, Ansible would also mask each of its names in the result."""
-
-    def log(self, msg, log_args=None):
-        """Write nothing to the host's journal."""
-
-
 def main():
-    module = UnloggedModule(
+    module = SwarmModule(
         argument_spec={
             **CONNECTION_SPEC,
             **REGISTRY_SPEC,

@@ -146,7 +146,6 @@ services:
 
 import socket
 
-from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import agent_python
 from ansible_collections.swarm.cluster.plugins.module_utils.local_node import is_expired
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC, Client
@@ -163,6 +162,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resourc
     service_summary,
 )
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.routes import read_routers
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_module import SwarmModule
 
 
 def gather(client, info, services):
@@ -196,7 +196,7 @@ def gather(client, info, services):
 
 
 def main():
-    module = AnsibleModule(
+    module = SwarmModule(
         argument_spec={**CONNECTION_SPEC, "services": {"type": "bool", "default": False}}, supports_check_mode=True
     )
     client = Client(module.params["socket"], module.params["timeout"])

@@ -61,9 +61,9 @@ actions:
   sample: [replaced the worker token]
 """
 
-from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils.declare import Declaration, run_and_exit
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_module import SwarmModule
 
 ROLES = ("worker", "manager")
 
@@ -100,7 +100,7 @@ class Tokens(Declaration):
 
 
 def main():
-    module = AnsibleModule(
+    module = SwarmModule(
         argument_spec={
             **CONNECTION_SPEC,
             "role": {"type": "str", "choices": [*ROLES, "both"], "default": "both"},

@@ -52,7 +52,6 @@ remote_addrs:
   sample: ["10.77.0.11:2377"]
 """
 
-from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC, Client
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import (
     ApiError,
@@ -60,6 +59,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.err
     Unreachable,
 )
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.cluster import read_membership
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_module import SwarmModule
 
 
 def gather(client):
@@ -73,7 +73,7 @@ def gather(client):
 
 
 def main():
-    module = AnsibleModule(argument_spec=dict(CONNECTION_SPEC), supports_check_mode=True)
+    module = SwarmModule(argument_spec=dict(CONNECTION_SPEC), supports_check_mode=True)
     client = Client(module.params["socket"], module.params["timeout"])
     try:
         result = gather(client)

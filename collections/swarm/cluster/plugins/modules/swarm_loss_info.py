@@ -69,13 +69,13 @@ losses:
 
 from typing import Any
 
-from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils.info_module import read_or_fail
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC, Client
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations.diagnosis import (
     predict_loss,
 )
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_module import SwarmModule
 
 FIELDS = ("Kind", "Name", "Severity", "Text", "Remedy")
 
@@ -99,7 +99,7 @@ def loss_of(entry: dict[str, Any]) -> dict[str, Any]:
 
 def main() -> None:
     options = {"nodes": {"type": "list", "elements": "str"}, "all_nodes": {"type": "bool", "default": False}}
-    module = AnsibleModule(argument_spec={**CONNECTION_SPEC, **options}, supports_check_mode=True)
+    module = SwarmModule(argument_spec={**CONNECTION_SPEC, **options}, supports_check_mode=True)
     report = read_or_fail(module, lambda client: ask(client, module.params["nodes"], module.params["all_nodes"]))
     losses = [loss_of(entry) for entry in report["Hosts"]]
     module.exit_json(changed=False, severity=report["Severity"], summary=report["Summary"], losses=losses)

@@ -79,7 +79,6 @@ actions:
 
 import re
 
-from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils.declare import Declaration, run_and_exit
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.answers import Json
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC
@@ -88,6 +87,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations import maintenance
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.stack import NAMESPACE
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.pages import decode_page
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_module import SwarmModule
 
 
 class StackMaintenance(Declaration):
@@ -134,7 +134,7 @@ class StackMaintenance(Declaration):
 
 
 def main() -> None:
-    module = AnsibleModule(
+    module = SwarmModule(
         argument_spec={
             **CONNECTION_SPEC,
             "stack": {"type": "str", "required": True},

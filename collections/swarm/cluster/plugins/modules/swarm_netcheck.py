@@ -160,11 +160,11 @@ report:
       version_added: 0.7.0
 """
 
-from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import background, netprobe
 from ansible_collections.swarm.cluster.plugins.module_utils.address_survey import Survey
 from ansible_collections.swarm.cluster.plugins.module_utils.hostfacts import complete_path, contents
 from ansible_collections.swarm.cluster.plugins.module_utils.netcheck import ports_with
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_module import SwarmModule
 
 # Seconds for which probes in the background wait for the other hosts to start theirs.
 START_TIME = 120
@@ -203,7 +203,7 @@ def carry_out(asked):
 
 def main():
     complete_path()
-    module = AnsibleModule(
+    module = SwarmModule(
         argument_spec={
             "name": {"type": "str", "required": True},
             "peers": {"type": "dict", "required": True},

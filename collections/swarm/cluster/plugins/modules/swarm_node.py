@@ -182,7 +182,6 @@ actions:
   sample: [set availability of host2 to drain]
 """
 
-from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils.declare import run_and_exit
 from ansible_collections.swarm.cluster.plugins.module_utils.local_node import (
     MEMBERSHIP_SPEC,
@@ -207,6 +206,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resourc
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.label_rules import Place
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.remedies import advise_verb
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.values import texts
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_module import SwarmModule
 
 OPTIONS = (
     Option("role", "Role", default="worker"),
@@ -377,7 +377,7 @@ class NodeState(LocalNode):
 
 
 def main():
-    module = AnsibleModule(
+    module = SwarmModule(
         argument_spec={
             **CONNECTION_SPEC,
             **MEMBERSHIP_SPEC,

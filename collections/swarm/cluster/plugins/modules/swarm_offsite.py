@@ -100,14 +100,14 @@ paused:
 """
 
 
-from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC, Client
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError, Kind
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations import offsite
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.remedies import advise_verb
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_module import SwarmModule
 
 
-def declare(module: AnsibleModule, client: Client, result: dict[str, object]) -> offsite.Status:
+def declare(module: SwarmModule, client: Client, result: dict[str, object]) -> offsite.Status:
     """Return the status afterwards. `result` says whether something has changed, also after a failure."""
     params, check, is_wanted = module.params, module.check_mode, module.params["state"] == "present"
     try:
@@ -145,7 +145,7 @@ def declare(module: AnsibleModule, client: Client, result: dict[str, object]) ->
 
 
 def main() -> None:
-    module = AnsibleModule(
+    module = SwarmModule(
         argument_spec={
             **CONNECTION_SPEC,
             "state": {"type": "str", "choices": ["present", "absent"], "default": "present"},

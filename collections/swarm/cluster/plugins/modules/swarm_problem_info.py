@@ -57,7 +57,6 @@ hosts_checked:
 
 from typing import Any
 
-from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils.declare import Declaration
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
@@ -65,6 +64,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operati
     is_error,
     read_problems,
 )
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_module import SwarmModule
 
 CHECKS_LEVEL = 5
 
@@ -84,7 +84,7 @@ def problem(kind: str, name: str, text: str, reason: str, is_error: bool) -> dic
 
 def main() -> None:
     fail_on = {"type": "str", "choices": ["never", "warning", "error"], "default": "never"}
-    module = AnsibleModule(argument_spec={**CONNECTION_SPEC, "fail_on": fail_on}, supports_check_mode=True)
+    module = SwarmModule(argument_spec={**CONNECTION_SPEC, "fail_on": fail_on}, supports_check_mode=True)
     try:
         result = gather(Declaration(module))
     except ClientError as error:

@@ -96,7 +96,6 @@ unlock_key:
 from pathlib import Path
 from typing import Any
 
-from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import autolock, reboot
 from ansible_collections.swarm.cluster.plugins.module_utils.hostfacts import complete_path
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC, Client
@@ -105,6 +104,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.pol
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations.absence import make_too_old_error
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.cluster import read_membership
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.remedies import Action
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_module import SwarmModule
 
 
 def refuse_controller(controller: list[str]) -> None:
@@ -149,7 +149,7 @@ def identify(client: Client) -> dict[str, str]:
 
 def main() -> None:
     complete_path()
-    module = AnsibleModule(
+    module = SwarmModule(
         argument_spec={
             **CONNECTION_SPEC,
             "state": {"type": "str", "choices": ["identified", "released", "rejoined"], "default": "identified"},

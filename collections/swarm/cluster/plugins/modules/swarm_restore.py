@@ -142,14 +142,14 @@ lines:
   returned: if O(state=finished)
 """
 
-from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils.restore import Restore
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC, Client
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_module import SwarmModule
 
 
 def main() -> None:
-    module = AnsibleModule(
+    module = SwarmModule(
         argument_spec={
             **CONNECTION_SPEC,
             "state": {"type": "str", "choices": ["checked", "planned", "restored", "finished"], "default": "planned"},

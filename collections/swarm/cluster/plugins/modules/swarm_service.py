@@ -147,7 +147,6 @@ actions:
   sample: [changed image of web]
 """
 
-from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils.declare import Declaration, run_and_exit
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
@@ -166,6 +165,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resourc
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.service_table import FIELDS, OPTIONS
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.stack import PAUSED
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.label_rules import Place
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_module import SwarmModule
 
 STATES = ("present", "absent", "scaled", "restarted", "rolled_back", "executed")
 
@@ -292,7 +292,7 @@ class Service(Declaration):
 
 
 def main():
-    module = AnsibleModule(
+    module = SwarmModule(
         argument_spec={
             **CONNECTION_SPEC,
             **REGISTRY_SPEC,

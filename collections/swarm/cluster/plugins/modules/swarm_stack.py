@@ -341,16 +341,16 @@ actions:
   sample: [created network shop_default, created service shop_web]
 """
 
-from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils.declare import run_and_exit
 from ansible_collections.swarm.cluster.plugins.module_utils.stack_project import Recall, Stack
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.registry_logins import REGISTRY_SPEC
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.service import RESOLVE
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_module import SwarmModule
 
 
 def main():
-    module = AnsibleModule(
+    module = SwarmModule(
         argument_spec={
             **CONNECTION_SPEC,
             **REGISTRY_SPEC,

@@ -209,7 +209,6 @@ actions:
 
 from typing import Any
 
-from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils.declare import Declaration, run_and_exit
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.answers import Json, parse_answer
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC
@@ -233,6 +232,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resourc
 )
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.volumes import PASSING
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.remedies import DISASTERS_PAGE
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_module import SwarmModule
 
 
 class ManagedVolume(Declaration):
@@ -497,7 +497,7 @@ def describe_recovery(entry: LostVolume) -> str:
     return f"started volume {name} EMPTY on {host}{beside}"
 
 
-def check_backup_options(module: AnsibleModule) -> None:
+def check_backup_options(module: SwarmModule) -> None:
     """Fail if an option of the states that read a backup is empty, or would have no effect."""
     state = module.params["state"]
     allowed = {"fetched": ("backup", "path", "replace"), "copied": ("backup", "source")}.get(state, ())
@@ -509,7 +509,7 @@ def check_backup_options(module: AnsibleModule) -> None:
 
 
 def main() -> None:
-    module = AnsibleModule(
+    module = SwarmModule(
         argument_spec={
             **CONNECTION_SPEC,
             "name": {"type": "str", "required": True},

@@ -84,13 +84,13 @@ volumes:
       offsite: {state: ok, time: "2026-03-01T03:00:04Z", problem: ""}
 """
 
-from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils.info_module import read_or_fail
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.answers import Json
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC, Client
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources import volumes
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.cluster import find_node
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_module import SwarmModule
 
 
 def gather(client: Client, names: list[str] | None, node: str | None) -> list[Json]:
@@ -106,7 +106,7 @@ def gather(client: Client, names: list[str] | None, node: str | None) -> list[Js
 
 
 def main() -> None:
-    module = AnsibleModule(
+    module = SwarmModule(
         argument_spec={**CONNECTION_SPEC, "name": {"type": "list", "elements": "str"}, "node": {"type": "str"}},
         supports_check_mode=True,
     )

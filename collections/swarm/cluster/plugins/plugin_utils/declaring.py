@@ -9,15 +9,17 @@ import base64
 
 from ansible.errors import AnsibleActionFail
 from ansible.module_utils.parsing.convert_bool import boolean
-from ansible.plugins.action import ActionBase
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.registry_logins import (
     collect_login_headers,
 )
+from ansible_collections.swarm.cluster.plugins.plugin_utils.checked_action import CheckedAction
 from ansible_collections.swarm.cluster.plugins.plugin_utils.community_docker import WORDS
 
 
-class Declaring(ActionBase):
+class Declaring(CheckedAction):
     """Runs on the controller, before the module of the same name."""
+
+    _supports_async = True
 
     def run(self, tmp=None, task_vars=None):
         """Translate the options, then call the module."""
@@ -32,7 +34,7 @@ class Declaring(ActionBase):
 
     def execute(self, options, task_vars):
         """Call the module."""
-        return self._execute_module(module_args=options, task_vars=task_vars)
+        return self.call_module(options, task_vars, bool(self._task.async_val))
 
     def images(self, options):
         """Return the images for which the module may need the controller's Docker login."""

@@ -1,0 +1,55 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""The class of all modules. It keeps secrets out of the host's journal, the diff and the output of -vvv.
+
+Almost any option can hold a secret. `no_log` does not fit those, because Ansible masks such a value wherever it occurs
+in the result. So only the options that name the task's subject are shown.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+from ansible.module_utils.basic import AnsibleModule
+from ansible.module_utils.common.parameters import remove_values
+from ansible_collections.swarm.cluster.plugins.module_utils.hidden_diff import HIDDEN_OPTION, hide_diff
+
+SHOWN_OPTIONS = ("name", "stack", "node", "state")
+UNMISTAKABLE = 16
+"""A secret of this length is not part of a name or an id by chance."""
+
+
+class SwarmModule(AnsibleModule):
+    """`hidden` has further texts that the diff must not show."""
+
+    no_log_values: set[str]
+
+    def _load_params(self) -> None:
+        super()._load_params()
+        self.hidden = set(self.params.pop(HIDDEN_OPTION, ()))
+
+    def _select_shown(self) -> dict[str, Any]:
+        return {name: self.params[name] for name in SHOWN_OPTIONS if self.params.get(name) is not None}
+
+    def _log_invocation(self) -> None:
+        self.log(" ".join(["Invoked with", *(f"{name}={value}" for name, value in self._select_shown().items())]))
+
+    def _hide_secrets(self, result: dict[str, Any]) -> dict[str, Any]:
+        if "diff" in result:
+            result["diff"] = hide_diff(result["diff"], self.hidden | self.no_log_values)
+        return {**result, "invocation": {"module_args": self._select_shown()}}
+
+    def warn(self, warning: str, **details: Any) -> None:
+        """Add a warning. It may quote another program, so it is masked as an error is."""
+        super().warn(remove_values(warning, self.no_log_values), **details)
+
+    def exit_json(self, **result: Any) -> Any:
+        """End the module. Later tasks use its result, so the secret `postgres` must not mask `postgres_password_v1`."""
+        result, names = self._hide_secrets(result), str(self._select_shown())
+        self.no_log_values = {it for it in self.no_log_values if len(it) >= UNMISTAKABLE and it not in names}
+        super().exit_json(**result)
+
+    def fail_json(self, msg: str, **result: Any) -> Any:
+        """End the module with an error."""
+        super().fail_json(msg=msg, **self._hide_secrets(result))

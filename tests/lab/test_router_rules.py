@@ -10,7 +10,7 @@ from aiohttp import web
 from msgspec.structs import replace
 
 from swarm_agent.model.routing.route_messages import TaskListener
-from swarm_agent.model.routing.route_rules import read_users
+from swarm_agent.model.routing.route_rules import RouteRules, read_users
 from swarm_agent.model.routing.routes import HEALTH_PATH, read_routing
 from swarm_agent.router import config, proxy
 from swarm_agent.router.client_address import TRUSTED_HOPS
@@ -319,3 +319,29 @@ async def test_forward_auth_outlasts_updates_of_both_services(rig, login):
     await asyncio.sleep(0.3)
     await rig.add_task("shop", "b")
     assert (await request)["task"] == "b"
+
+
+@pytest.mark.parametrize("change", ["strip_path", "host"])
+async def test_routes_and_tasks_of_two_versions_switch_in_one_step(rig, change):
+    """A new rule needs a reload. A new name changes only the map."""
+    old = route("shop.test", "shop", "/api")
+    stripped = route("shop.test", "shop", "/api", rules=RouteRules(strip_path=True))
+    new = stripped if change == "strip_path" else route("new.test", "shop", "/api")
+    await rig.serve(routes=(old,), withheld=("b",))
+    await rig.add_task("shop", "b")
+    answers, done = [], asyncio.Event()
+
+    async def visit(host):
+        while not done.is_set():
+            async with rig.request(host, "/api/x") as response:
+                body = await response.json() if response.ok else {}
+                answers.append((host, body["task"], body["path"]) if body else response.status)
+
+    wanted = {old: (old.host, "a", "/api/x"), new: (new.host, "b", f"{new.task_prefix}/x")}
+    visitors = asyncio.gather(*map(visit, [old.host, new.host] * 4))
+    for served, withheld in [(new, "a"), (old, "b")] * 4:
+        await rig.serve(routes=(served,), withheld=(withheld,))
+        await until(lambda expected=wanted[served]: expected in answers[-20:])
+    done.set()
+    await visitors
+    assert set(answers) == {*wanted.values(), *([404] if change == "host" else [])}

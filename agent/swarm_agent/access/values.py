@@ -95,7 +95,8 @@ def _spec(spec: ServiceSpec) -> ServiceSpec:
 
 def _service(service: Service) -> Service:
     previous = service.previous_spec
-    return replace(service, spec=_spec(service.spec), previous_spec=previous and _spec(previous))
+    formers = [replace(former, labels=_labels(Place.SERVICE, former.labels)) for former in service.former_routes]
+    return replace(service, spec=_spec(service.spec), previous_spec=previous and _spec(previous), former_routes=formers)
 
 
 def _task(task: Task) -> Task:

@@ -19,6 +19,7 @@ from .routing.certificates import Certificate, Issuers
 from .routing.maintenance import Maintenance
 from .routing.router_state import RouterState
 from .routing.routes import is_router, routing
+from .routing.versions import is_routed, list_versions
 from .service.depends_on import STACK
 from .service.ends import EndRecord
 from .service.runs import is_run
@@ -64,6 +65,10 @@ def _network_ids(service: Service) -> tuple[str, ...]:
     return tuple(dict.fromkeys(network.target for network in networks))
 
 
+def _of_all_versions(keys: Keys) -> Keys:
+    return lambda service: tuple(dict.fromkeys(key for version in list_versions(service) for key in keys(version)))
+
+
 def _http_hosts(service: Service) -> tuple[str, ...]:
     wanted = routing(service.spec.labels)
     return wanted.hosts if wanted is not None else ()
@@ -98,9 +103,9 @@ KINDS: dict[Kind, Traits] = {
         "name conflicts with an existing object: service {} already exists",
         network_id=_network_ids,
         run=lambda service: ("yes",) if is_run(service) else (),
-        http_host=_http_hosts,
-        route_reference=_route_references,
-        routed=lambda service: ("yes",) if _http_hosts(service) else (),
+        http_host=_of_all_versions(_http_hosts),
+        route_reference=_of_all_versions(_route_references),
+        routed=lambda service: ("yes",) if is_routed(service) else (),
     ),
     Task: Traits(
         indexes={

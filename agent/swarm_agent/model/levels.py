@@ -21,6 +21,7 @@ lowers it. Whatever an older agent would drop or misread is used only from its l
 | | | state backups after changes; append-only off-site keys; the history of variables |
 | | | maintenance mode, error pages and compression |
 | 7 | 0.9 | the foreign writers of volumes; the allowed findings of deployments |
+| | | route settings for each version; the takeover of routes; the listeners of starting tasks |
 """
 
 from __future__ import annotations

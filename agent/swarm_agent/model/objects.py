@@ -139,6 +139,13 @@ class JobStatus(Object, frozen=True):
     last_execution: str = ""
 
 
+class FormerRoutes(Object, frozen=True):
+    """The route labels of the outdated tasks with this spec version."""
+
+    spec_version: Version | None = None
+    labels: dict[str, str] = {}
+
+
 class Service(Declared, frozen=True):
     KIND: ClassVar[str] = "service"
 
@@ -159,6 +166,10 @@ class Service(Declared, frozen=True):
     released: int = msgspec.field(default=-1, name="_Released")
     # When a user requested a rebalance (RFC 3339); empty once it is done.
     rebalance: str = msgspec.field(default="", name="_Rebalance")
+    # From level 7 on: the routes of outdated tasks (routing/versions.py), and the ids of the services of its stack that
+    # had some of its routes when it claimed them.
+    former_routes: list[FormerRoutes] = msgspec.field(default_factory=list, name="_FormerRoutes")
+    takes_routes_from: list[str] = msgspec.field(default_factory=list, name="_TakesRoutesFrom")
 
 
 class ContainerStatus(Object, frozen=True):
@@ -180,6 +191,13 @@ class ObservedEnd(Object, frozen=True):
     lost_process: bool = False  # the kernel had killed one of its other processes for memory
 
 
+class StartRecord(Object, frozen=True):
+    """How long a task took to open its routed ports, and where else it listened until then (worker/listeners.py)."""
+
+    seconds: int = 0
+    addresses: list[str] = []
+
+
 class TaskStatus(Object, frozen=True):
     """A task's observed status. `err` is the text that `docker service ps` shows."""
 
@@ -191,6 +209,7 @@ class TaskStatus(Object, frozen=True):
     port_status: PortStatus = always(PortStatus)
     written: list[str] = []  # some files that the task has written to its content (project_folders.py)
     end: ObservedEnd | None = None  # from level 6 on
+    start: StartRecord | None = None  # only of a task with `usual_start`
 
 
 class VolumeClaim(Object, frozen=True):
@@ -243,6 +262,8 @@ class Task(Stored, frozen=True):
     claims: list[VolumeClaim] = msgspec.field(default_factory=list, name="_Claims")
     # It is a routed task of an update that has not completed. It fails unless it opens its routed ports in time.
     must_listen: bool = msgspec.field(default=False, name="_OnTrial")
+    # From level 7 on, for a routed task of a Compose service: the last start that opened the routed ports.
+    usual_start: StartRecord | None = msgspec.field(default=None, name="_UsualStart")
     # Its service had routes when the task was asked to stop. `service_labels` may be older than them.
     was_routed: bool = msgspec.field(default=False, name="_WasRouted")
     # From level 6 on: why the leader stopped it (ends.EndCause), and whether an `EndRecord` has its end.

@@ -16,7 +16,7 @@ from __future__ import annotations
 
 import re
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
@@ -56,6 +56,15 @@ def slot_name(slot: int) -> str:
 
 def is_for_tasks(backend: str) -> bool:
     return re.fullmatch("[rs][0-9a-f]+", backend) is not None
+
+
+def hold_requests(map_lines: Iterable[str], backends: Container[str]) -> list[str]:
+    """Return the map with which the requests for these backends wait."""
+    held = []
+    for line in map_lines:
+        backend = line.partition(" ")[2].partition(":")[0]
+        held.append(f"{line.removesuffix('wait')}wait" if backend in backends else line)
+    return held
 
 
 class RouteBackends:

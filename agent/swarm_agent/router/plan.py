@@ -124,7 +124,8 @@ def plan(
     listeners |= {route.authorizer for route in table.routes if route.authorizer is not None}
     guarded = {(route.service_id, route.port) for route in table.routes if route.rules.guarded}
     proxies = tuple(proxy for proxy in table.own_proxies if node_satisfies(proxy.nodes, node))
-    servers, probed, problems = {}, {}, {}
+    servers, problems, withheld = {}, {}, set(table.withheld)
+    probed: dict[str, tuple[Server, ...]] = {}
     for listener in listeners | standby.probed:
         found = []
         for owner, row in rows.get(listener.service_id, ()):
@@ -133,9 +134,9 @@ def plan(
             except _Unusable as reason:
                 problems[listener.key] = str(reason)
         if listener in listeners:
-            servers[listener.key] = _ordered(found)
+            servers[listener.key] = _ordered(one for one in found if one and one.task_id not in withheld)
         if listener in standby.probed:  # its route may still belong to another service
-            probed[listener.key] = _ordered(found)
+            probed[listener.key] = _ordered({*found, *probed.get(listener.key, ())})  # two versions may share a key
     for proxy in proxies:
         found = [_published(proxy, owner, row, tables) for owner, row in rows.get(proxy.service_id, ())]
         servers[listener_of(proxy).key] = _ordered(found)

@@ -15,7 +15,7 @@ import os
 import socket
 import time
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 
 import msgspec
 
@@ -23,7 +23,7 @@ from swarm_agent.model.routing.answer_checks import Tally
 from swarm_agent.model.routing.route_messages import OwnProxy, RouteTable, ServedCertificate
 
 from . import config, files
-from .backends import RouteBackends, is_for_tasks, slot_name
+from .backends import RouteBackends, hold_requests, is_for_tasks, slot_name
 from .certificates import Certificates
 from .config import Frame, Site
 from .failures import Failures
@@ -295,7 +295,8 @@ class Proxy:
         if (routes := self._backends.map_lines(plan, self._slots.of)) == self._routes:
             await self._runtime.change_together(joining + leaving)  # so that two versions do not serve side by side
         else:
-            await self._runtime.change_together(joining)
+            swapped = await self._hold_swapped(wanted) if plan.table.withheld else []
+            await self._runtime.change_together(joining + [f"disable server {name}" for name in swapped])
             await self._runtime.replace_map(self.site.routes, routes)
             self._routes = routes
             await self._runtime.change_together(leaving)
@@ -303,6 +304,17 @@ class Proxy:
         if plan.table.certificates != self._installed:
             await self.certificates.install(plan.table.certificates)
             self._installed = plan.table.certificates
+
+    async def _hold_swapped(self, wanted: Collection[str]) -> list[str]:
+        """Return the servers that others replace in their backends, and let the requests there wait.
+
+        The map and the servers cannot change in one command, and neither version may be reached by the other's map."""
+        gaining = {name.partition("/")[0] for name in wanted if not self._servers.get(name)}
+        leaving = (name for name, enabled in self._servers.items() if enabled and name not in wanted)
+        swapped = [name for name in leaving if name.partition("/")[0] in gaining]
+        if swapped and self._routes is not None:
+            await self._runtime.replace_map(self.site.routes, hold_requests(self._routes, gaining))
+        return swapped
 
     def _wanted(self, plan: Plan) -> dict[str, Server]:
         """After a failed reload, the process lacks some backends."""

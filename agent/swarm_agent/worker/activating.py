@@ -16,13 +16,14 @@ from swarm_agent.model.states import TaskState
 
 from .observe import ContainerView, HealthState, default_gateway, endpoint_row
 from .routed_ports import closed_port, open_choice
-from .sockets import LISTEN_TIMEOUT, ROUTED_TIMEOUT, SERVE_TIMEOUT, until_listening
+from .sockets import LISTEN_TIMEOUT, ROUTED_TIMEOUT, SERVE_TIMEOUT, snapshot, until_listening
 from .stopping import stop_container
 from .tracked_task import TrackedTask
 
 log = logging.getLogger(__name__)
 
 START_SECONDS = 180.0  # for an update's task to open its routed ports, unless its label START_WITHIN says otherwise
+WATCH_PERIOD = 1.0  # seconds between two looks at the listeners of a starting task
 
 
 def read_start_seconds(task: Task) -> float:
@@ -41,14 +42,41 @@ async def activate_task(tracked: TrackedTask, view: ContainerView) -> None:
             is_proven = view.health is not HealthState.NONE and not tracked.task.update
             fault = "" if is_proven else await _until_listening(tracked, view, row)
         if fault and must_listen:
-            tracked.unhealthy = True
-            await stop_container(tracked, view)
-            tracked.fail(fault)
+            await _fail_task(tracked, view, fault)
             return
         if fault:
             log.info("task %s (%s): %s; sending traffic anyway", tracked.task.id, tracked.task.name, fault)
+        await _judge_listeners(tracked, view)  # completes the record
     await tracked.host.networks.activate(row)
     tracked.row = row
+
+
+def is_start_watched(tracked: TrackedTask) -> bool:
+    """Return whether the task's listeners are to be recorded and judged now (listeners.py)."""
+    is_starting = tracked.status.state is TaskState.STARTING and tracked.listeners.record is None
+    return is_starting and tracked.task.usual_start is not None
+
+
+async def watch_listeners(tracked: TrackedTask, view: ContainerView) -> None:
+    """Fail a task that listens on a wrong address. Its health check may never pass for the same reason."""
+    if fault := await _judge_listeners(tracked, view):
+        await _fail_task(tracked, view, fault)
+
+
+async def _judge_listeners(tracked: TrackedTask, view: ContainerView) -> str:
+    """Record where the task listens. Returns why it must fail now, or ""."""
+    task = tracked.task
+    if task.usual_start is None or not is_start_watched(tracked):
+        return ""
+    routed, sockets = web_ports(endpoint_row(task, view, active=False)), await snapshot(view.pid)
+    fault = tracked.listeners.judge(sockets or (), routed, task.usual_start, time.monotonic())
+    return fault if task.must_listen and START_WITHIN not in task.service_labels else ""
+
+
+async def _fail_task(tracked: TrackedTask, view: ContainerView, fault: str) -> None:
+    tracked.unhealthy = True
+    await stop_container(tracked, view)
+    tracked.fail(fault)
 
 
 async def _until_listening(tracked: TrackedTask, view: ContainerView, row: EndpointRow) -> str:
@@ -68,13 +96,17 @@ async def _until_routable(tracked: TrackedTask, view: ContainerView, row: Endpoi
     tracked.awaited_since = min(tracked.awaited_since, time.monotonic())
     allowed = read_start_seconds(tracked.task)
     while True:
+        if wrong_address := await _judge_listeners(tracked, view):
+            return wrong_address
         left = tracked.awaited_since + (allowed if tracked.task.must_listen else ROUTED_TIMEOUT) - time.monotonic()
-        check = closed_port(tracked.task, row, view.pid, min(left, LISTEN_TIMEOUT))
+        check = closed_port(tracked.task, row, view.pid, min(left, WATCH_PERIOD))
         if not (fault := await tracked.interruptible(check, still=lambda: tracked.view == view)):
             return ""
-        if left <= LISTEN_TIMEOUT:
+        if left <= WATCH_PERIOD:
             advice = f" after {allowed:.0f} s; for a slower start, set {START_WITHIN}"
             return fault + advice if tracked.task.must_listen else fault
+        if time.monotonic() < tracked.awaited_since + LISTEN_TIMEOUT:
+            continue
         tracked.report_wait(fault)
         if tracked.row is None or not tracked.row.early:  # it may need its peers, or its own name, before it listens
             tracked.row = msgspec.structs.replace(row, active=False, early=True)

@@ -21,7 +21,7 @@ from swarm_agent.system.reserve import RESERVE
 from swarm_agent.volumes.errors import VolumeError
 
 from . import task_state
-from .activating import activate_task, read_start_seconds
+from .activating import WATCH_PERIOD, activate_task, is_start_watched, read_start_seconds, watch_listeners
 from .observe import ContainerPhase, HealthState, endpoint_row
 from .starting import prepare_container, start_container
 from .stopping import RETRY_SECONDS, remove_task, stop_container, withdraw_row
@@ -83,7 +83,10 @@ class Runner(TrackedTask):
                 await self._on_error(error)
 
     async def _wait(self) -> None:
-        if (
+        if self.view is not None and self.view.health is HealthState.STARTING and is_start_watched(self):
+            if not await is_set_within(self.woken, WATCH_PERIOD):
+                await watch_listeners(self, self.view)
+        elif (
             self.view is None
             or self.view.life is not ContainerPhase.RUNNING
             or self.view.health is not HealthState.UNKNOWN

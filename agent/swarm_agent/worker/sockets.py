@@ -71,6 +71,7 @@ class Socket:
     received: float = 0.0
     sent: float = 0.0
     new: bool = False
+    address: str = ""  # only of a listening socket
 
 
 async def until_listening(pid: int, ports: Collection[int], timeout: float) -> bool:
@@ -179,7 +180,8 @@ def read(body: bytes) -> Socket:
     family, state, port, address, unread, unsent = _MESSAGE.unpack_from(body)
     port, loopback = int.from_bytes(port, "big"), address.startswith(_LOOPBACK[family])
     if state == _LISTEN:
-        return Socket(state, port, loopback)  # its queues count connections, not bytes
+        text = socket.inet_ntoa(address[:4]) if family == socket.AF_INET else f"[{socket.inet_ntop(family, address)}]"
+        return Socket(state, port, loopback, address=text)  # its queues count connections, not bytes
     info = dict(attributes(body, _MESSAGE.size)).get(_INFO, b"")
     # A half-open connection has no tcp_info, and old kernels send a shorter one.
     sent, received, received_bytes = _TCP_INFO.unpack_from(info.ljust(_TCP_INFO.size, b"\0"))

@@ -33,6 +33,7 @@ from .content import ContentCopies
 from .ending import judge_failure
 from .engine_calls import Container, Engine
 from .files import FileStore
+from .listeners import ListenerWatch
 from .log_limit import LogLimit
 from .memory_kills import MemoryKills
 from .merged_folders import MergedFolders
@@ -107,6 +108,7 @@ class TrackedTask:
         self.row: EndpointRow | None = None  # as last published
         self.unhealthy = False
         self.leaving = False
+        self.listeners = ListenerWatch()
         self.awaited_since = math.inf  # monotonic; when the wait for its routed ports began
         self.fetching = False
         self.was_killed = self.was_undrained = False  # see ObservedEnd
@@ -184,6 +186,7 @@ class TrackedTask:
                 port_status=PortStatus(ports=list(self.view.ports) if self.view else []),
                 written=list(written),
                 end=self._observe_end(decision),
+                start=self.listeners.record or self.status.start,
             )
         self.status = status
         if decision.state.rank >= TaskState.RUNNING.rank:

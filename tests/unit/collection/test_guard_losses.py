@@ -176,3 +176,21 @@ async def test_a_label_that_an_older_agent_does_not_know_is_refused_for_its_leve
     (project / "compose.yaml").write_text(GUARDED.replace("allow: 192.0.2.1", "pass_preflight: 'true'"))
     code, output = await command("--dry-run")
     assert code and "level 5" in output and "not known" not in output
+
+
+@pytest.mark.parametrize("shared", ["", "ports: ['8080:81'], "])
+async def test_a_renamed_service_keeps_its_route_unless_it_shares_a_port(
+    upgraded, project, command, monkeypatch, shared
+):
+    monkeypatch.setattr(Watch, "compute_status", lambda *_: Status(READY, ""))
+    monkeypatch.setattr(run, "SETTLE_SECONDS", 0)
+    monkeypatch.setattr(run, "await_spares", lambda *_: [])
+    text = OPEN.replace("image:", f"{shared}image:")
+    (project / "compose.yaml").write_text(text)
+    await command()
+    owners = []
+    upgraded.store.subscribe(lambda _: owners.append(route_owner(upgraded.store.view(), "a.test", "")))
+    (project / "compose.yaml").write_text(text.replace("{app:", "{web:"))
+    code, output = await command("--prune")
+    assert code == 0, output
+    assert all(owners) == (not shared) and owners[-1].spec.name == "shop_web"

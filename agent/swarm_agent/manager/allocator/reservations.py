@@ -16,7 +16,8 @@ from typing import Any
 from swarm_agent.model.network.dualstack import dual_stack, ipv6_config
 from swarm_agent.model.network.overlaps import uses_of
 from swarm_agent.model.objects import Endpoint, Network, Node, Service, Task
-from swarm_agent.model.routing.routes import is_router, routing
+from swarm_agent.model.routing.routes import is_router
+from swarm_agent.model.routing.versions import is_routed
 from swarm_agent.model.specs import IPAMConfig
 from swarm_client.rules.subnets import to_span
 
@@ -118,7 +119,7 @@ class Reservations:
 
     def _note_routing(self, obj: Claimant, *, exists: bool) -> bool:
         if isinstance(obj, Service):
-            return self._routers.set_routed(obj.id, exists and routing(obj.spec.labels) is not None)
+            return self._routers.set_routed(obj.id, exists and is_routed(obj))
         return isinstance(obj, Node) and self._routers.set_router(obj.id, exists and is_router(obj))
 
     def expect(self, obj: Claimant) -> None:

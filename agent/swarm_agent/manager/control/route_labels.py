@@ -9,7 +9,7 @@ from contextlib import contextmanager
 from swarm_agent.model.errors import InvalidArgument
 from swarm_agent.model.levels import V0_5
 from swarm_agent.model.objects import Secret, Service
-from swarm_agent.model.routing import http_labels
+from swarm_agent.model.routing.versions import select_route_labels
 from swarm_agent.model.service.depends_on import STACK
 from swarm_agent.model.specs import ServiceSpec
 from swarm_agent.store.tables import T
@@ -34,14 +34,10 @@ def is_referenced(view: Reader, name: str) -> bool:
     return bool(view.find(Service, route_reference=name.lower()))
 
 
-def _ours(labels: Mapping[str, str]) -> dict[str, str]:
-    return {name: text for name, text in labels.items() if name.startswith(http_labels.PREFIX)}
-
-
 def changes(view: Reader, labels: Mapping[str, str], stored: Mapping[str, str]) -> bool:
     """Whether there are labels to check. Raises FailedPrecondition while some agents are too old for them."""
-    ours = _ours(labels)
-    if not ours or ours == _ours(stored):
+    ours = select_route_labels(labels)
+    if not ours or ours == select_route_labels(stored):
         return False
     levels.require(view, V0_5, f"the label {min(ours):.100}")
     return True

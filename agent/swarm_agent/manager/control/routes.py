@@ -5,7 +5,7 @@ Older releases stored such labels unchecked. So a change that leaves them as the
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 
 from msgspec.structs import replace
 
@@ -13,7 +13,7 @@ from swarm_agent.manager.allocator import ports
 from swarm_agent.manager.predicates import mode_of
 from swarm_agent.model import limits
 from swarm_agent.model.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound, concerning
-from swarm_agent.model.levels import V0_6, V0_8
+from swarm_agent.model.levels import V0_5, V0_6, V0_8, V0_9
 from swarm_agent.model.network import predefined
 from swarm_agent.model.network.rows import HTTPS_PORT
 from swarm_agent.model.objects import Node, Secret, Service
@@ -23,6 +23,7 @@ from swarm_agent.model.routing.guard_bypasses import inner_routes, other_names
 from swarm_agent.model.routing.route_messages import TaskListener
 from swarm_agent.model.routing.route_rules import ForwardAuth, Pairs, read_users
 from swarm_agent.model.routing.routes import Routing
+from swarm_agent.model.routing.versions import list_versions
 from swarm_agent.model.service.constraints import node_satisfies
 from swarm_agent.model.service.depends_on import STACK
 from swarm_agent.model.service.extensions import publish_nodes
@@ -34,6 +35,7 @@ from swarm_agent.store.view import Reader
 from . import levels
 from .maintenance import list_reminders
 from .route_labels import changes, find_named, refusing, secret_text
+from .route_versions import find_served, rank_takeover
 from .site_certificates import check_certificate, settings_of
 from .site_pages import check_error_pages
 
@@ -49,12 +51,20 @@ def routed(view: Reader) -> list[tuple[Service, Routing]]:
     return _with_routing(view.find(Service, routed="yes"))
 
 
+def list_routed_versions(view: Reader) -> list[tuple[Service, Routing]]:
+    """Return what `routed` does, and the former versions that may still get requests."""
+    return _with_routing(version for service in view.find(Service, routed="yes") for version in list_versions(service))
+
+
 def claimants(view: Reader, host: str) -> list[tuple[Service, Routing]]:
-    """The services that ask for a name, the strongest claim first."""
-    return sorted(_with_routing(view.find(Service, http_host=host)), key=lambda pair: precedence(pair[0]))
+    """The versions of services that ask for a name, the strongest claim first."""
+    versions = (version for service in view.find(Service, http_host=host) for version in list_versions(service))
+    return sorted(
+        (pair for pair in _with_routing(versions) if host in pair[1].hosts), key=lambda pair: precedence(pair[0])
+    )
 
 
-def _with_routing(services: list[Service]) -> list[tuple[Service, Routing]]:
+def _with_routing(services: Iterable[Service]) -> list[tuple[Service, Routing]]:
     return [(service, wanted) for service in services if (wanted := routes.routing(service.spec.labels)) is not None]
 
 
@@ -66,7 +76,45 @@ def precedence(service: Service) -> tuple[bool, str, str]:
 
 def route_owner(view: Reader, host: str, path: str) -> Service | None:
     """The service that gets the requests for this name and path."""
-    return next((service for service, wanted in claimants(view, host) if _has(wanted, host, path)), None)
+    served = (find_served(view, service) for service in view.find(Service, http_host=host))
+    rivals = _select_claiming(served, host, path)
+    return _choose_owner(view, rivals) if rivals else None
+
+
+def list_served(view: Reader) -> dict[tuple[str, str], tuple[Service, routes.DeclaredRoute]]:
+    """Return the route that gets the requests for each name and path, with its version of its service."""
+    served = {service.id: find_served(view, service) for service in view.find(Service, routed="yes")}
+    claims: dict[tuple[str, str], dict[str, routes.DeclaredRoute]] = {}
+    for service, wanted in _with_routing(service for service in served.values() if not is_too_new(view, service)):
+        for route in routes.fit_to_level(wanted, levels.current(view)).routes:
+            for host in route.hosts:
+                claims.setdefault((host, route.path), {})[service.id] = route
+    owners = {address: _choose_owner(view, [served[id_] for id_ in rivals]) for address, rivals in claims.items()}
+    return {address: (owner, claims[address][owner.id]) for address, owner in owners.items()}
+
+
+def is_too_new(view: Reader, service: Service) -> bool:
+    """Whether some router could drop the service's rules. Releases before 0.5 stored any label."""
+    known = max(levels.current(view), V0_5)
+    return any(routes.level_of(*label) > known for label in service.spec.labels.items())
+
+
+def list_givers(view: Reader, spec: ServiceSpec) -> list[str]:
+    """Return the value of `Service.takes_routes_from` for a spec that may share routes."""
+    wanted, givers = routes.routing(spec.labels), set[str]()
+    for host, path in wanted.claims if wanted is not None and levels.current(view) >= V0_9 else ():
+        rivals = _select_claiming(view.find(Service, http_host=host), host, path)
+        givers.update(rival.id for rival in rivals if rival.spec.name != spec.name)
+    return sorted(givers)
+
+
+def _choose_owner(view: Reader, rivals: list[Service]) -> Service:
+    ids = {rival.id for rival in rivals}
+    return min(rivals, key=lambda rival: (rank_takeover(view, rival, ids), precedence(rival)))
+
+
+def _select_claiming(services: Iterable[Service], host: str, path: str) -> list[Service]:
+    return [service for service, wanted in _with_routing(services) if _has(wanted, host, path)]
 
 
 def _has(wanted: Routing, host: str, path: str) -> bool:
@@ -200,7 +248,7 @@ def check_service(tx: Tx, spec: ServiceSpec, stored: Service | None = None, *, s
     """Raise InvalidArgument, AlreadyExists or FailedPrecondition. `stored`: the service that the spec changes.
 
     With `shares_routes`, it may claim a route that another service of its stack still has. So a deployment can move a
-    guarded path without a gap."""
+    route without a gap."""
     changed = changes(tx, spec.labels, stored.spec.labels if stored is not None else {})
     with refusing():
         wanted = routes.read_routing(spec.labels) if changed else routes.routing(spec.labels)
@@ -254,7 +302,7 @@ def _check_reachable(spec: ServiceSpec) -> None:
 
 def _check_claims(view: Reader, wanted: Routing, stored: Service | None, sharing_stack: str | None) -> None:
     for host, path in wanted.claims:
-        other = route_owner(view, host, path)
+        other = min(_select_claiming(view.find(Service, http_host=host), host, path), key=precedence, default=None)
         if other is None or (sharing_stack and other.spec.labels.get(STACK) == sharing_stack):
             continue
         if stored is None or other.id != stored.id:
@@ -282,7 +330,7 @@ def check_node(view: Reader, labels: Mapping[str, str], stored: Mapping[str, str
 def check_unused(view: Reader, secret: Secret) -> None:
     """Raise InvalidArgument if the secret holds a service's certificate or users."""
     users = {}
-    for service, wanted in routed(view):
+    for service, wanted in list_routed_versions(view):
         names_by_label = {routes.CERTIFICATE: wanted.secrets, routes.BASIC_AUTH: _users_secrets(wanted)}
         for label, names in names_by_label.items():
             if any(find_named(view, Secret, service.spec, name) == secret for name in names):

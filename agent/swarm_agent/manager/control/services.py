@@ -11,6 +11,7 @@ import random
 from msgspec.structs import replace
 
 from swarm_agent.manager.allocator import ports
+from swarm_agent.manager.orchestrator.former_routes import keep_former_routes
 from swarm_agent.manager.predicates import ACTIVE, PAUSED_STATES, UpdatePhase, mode_of, update_state
 from swarm_agent.model import limits
 from swarm_agent.model.errors import BadRequest, FailedPrecondition, InvalidArgument, Unimplemented, concerning
@@ -80,6 +81,7 @@ def create_service(
             job_status=JobStatus(last_execution="" if scheduled else tx.now) if mode_of(spec).is_job else None,
             scheduled_to=tx.now if scheduled else "",
             registry_auth=registry_auth,
+            takes_routes_from=routes.list_givers(tx, spec) if shares_routes else [],
         )
     )
 
@@ -134,7 +136,9 @@ def update_service(
     labels.check_service_levels(tx, spec, service.spec)
     _check_ingress(tx, changed.spec)
     capacity.check_tasks(tx, changed.spec, service.spec)
-    changed = next_run(service, changed, tx.now)
+    changed = keep_former_routes(tx, service, next_run(service, changed, tx.now))
+    if shares_routes:
+        changed = replace(changed, takes_routes_from=routes.list_givers(tx, changed.spec))
     return tx.update(replace(changed, version=service.version_read(version), registry_auth=auth))
 
 

@@ -11,6 +11,7 @@ from swarm_agent.model.errors import InvalidArgument
 from swarm_agent.model.objects import Config, Service
 from swarm_agent.model.routing.maintenance import Maintenance
 from swarm_agent.model.routing.routes import ERROR_PAGE, routing
+from swarm_agent.model.routing.versions import list_versions
 from swarm_agent.model.service.depends_on import STACK
 from swarm_agent.model.specs import ServiceSpec
 from swarm_agent.store.view import Reader
@@ -68,6 +69,6 @@ def check_page_count(view: Reader, added: Iterable[str], replaced_service: str =
 def check_unused(view: Reader, config: Config) -> None:
     """Raise InvalidArgument if the config is a service's error page."""
     for service in view.find(Service, route_reference=config.spec.name.lower()):
-        if config in list_page_configs(view, service.spec):
+        if any(config in list_page_configs(view, version.spec) for version in list_versions(service)):
             user = f"{service.spec.name} (label {ERROR_PAGE})"
             raise InvalidArgument(f"config '{config.spec.name}' is in use by the following service: {user}")

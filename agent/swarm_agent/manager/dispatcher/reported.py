@@ -28,6 +28,7 @@ MAX_DESCRIPTION = 128 * 1024
 """Maximum size of a node's description, in bytes. One with a hundred plugins and labels has 20 KiB."""
 
 MAX_PORTS = 1000
+MAX_LISTENERS, MAX_ADDRESS = 32, 60
 MAX_SHORTAGES, MAX_PATH = 10, 200
 MAX_CPUS = 1_000_000 * 10**9  # NanoCPUs
 MAX_AMOUNT = 2**60  # bytes of memory, or units of a generic resource
@@ -67,6 +68,9 @@ def status(report: TaskStatus, stamp: str) -> TaskStatus:
     if (end := report.end) is not None:
         known = replace(end, cause=end.cause if end.cause in OF_HOSTS else "")
         report = replace(report, end=known if report.state.is_terminal else None)
+    if (start := report.start) is not None:
+        is_small = len(start.addresses) <= MAX_LISTENERS and all(len(text) <= MAX_ADDRESS for text in start.addresses)
+        report = replace(report, start=start if is_small and start.seconds in _INT32 else None)
     written = list(map(_truncate, report.written[:MAX_WRITTEN]))
     return replace(
         report, timestamp=stamp, message=_truncate(report.message), err=_truncate(report.err), written=written

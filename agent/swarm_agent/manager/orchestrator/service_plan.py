@@ -20,18 +20,32 @@ from msgspec.structs import replace
 from swarm_agent.manager.ends.records import is_recording
 from swarm_agent.manager.predicates import UpdatePhase, accepts_tasks, is_live, mode_of, occupies_node, update_state
 from swarm_agent.model.ids import new_id
-from swarm_agent.model.objects import Node, Service, Task, UpdateStatus
+from swarm_agent.model.objects import Node, Service, StartRecord, Task, UpdateStatus
 from swarm_agent.model.routing.routes import routing
+from swarm_agent.model.routing.versions import is_routed
 from swarm_agent.model.service.ends import EndCause
+from swarm_agent.model.service.extensions import START_WITHIN_COMPOSE
 from swarm_agent.model.states import TaskState
-from swarm_agent.model.times import rfc3339
+from swarm_agent.model.times import SECOND, rfc3339
 from swarm_agent.store.tx import Tx
 
 from .attempts import count_attempts
 from .defaults import restart_policy
 from .dependencies import Gate, IsCurrent, Wait
+from .former_routes import is_routed_by_version
 from .stop_causes import choose_stop_cause
-from .tasks import Cause, SlotKey, by_slot, is_dirty, is_waiting, may_run_on, new_task, slot_of, with_version_of
+from .tasks import (
+    Cause,
+    SlotKey,
+    age_order,
+    by_slot,
+    is_dirty,
+    is_waiting,
+    may_run_on,
+    new_task,
+    slot_of,
+    with_version_of,
+)
 
 BATCH_SIZE = 200
 """Default number of changes per plan: SwarmKit's batch limit."""
@@ -126,10 +140,19 @@ class ServicePlan:
         """The value of `Task.must_listen` for a task with the current spec."""
         return self._is_routed and update_state(self.service) in (UpdatePhase.UPDATING, UpdatePhase.PAUSED)
 
+    @cached_property
+    def _usual_start(self) -> StartRecord | None:
+        """The value of `Task.usual_start`. Without a record, a start may take all of its time."""
+        if not self._is_routed or not is_routed_by_version(self.tx, self.service):
+            return None
+        newest_first = sorted(self.tasks.values(), key=age_order, reverse=True)
+        records = (task.status.start for task in newest_first if task.status.start is not None)
+        return next(records, StartRecord(seconds=START_WITHIN_COMPOSE // SECOND))
+
     def create(self, cause: Cause, **fields: Any) -> Task:
         """Add a task from the service's current spec. `fields` override the task's defaults."""
         task = new_task(self.service, new_id(self._rng), self.now_text, self.cluster)
-        task = replace(task, cause=cause.value, must_listen=self.must_listen, **fields)
+        task = replace(task, cause=cause.value, must_listen=self.must_listen, usual_start=self._usual_start, **fields)
         if self.gate.needs:
             task = self._gated(task)
         if restart_policy(task.spec).max_attempts:
@@ -200,7 +223,7 @@ class ServicePlan:
         stops, stop_cause = state.rank >= TaskState.SHUTDOWN.rank, task.stop_cause
         if stops and self.is_recording and is_live(task) and occupies_node(task) and not is_waiting(task):
             stop_cause = choose_stop_cause(self.service, task, self.node_of(task), cause).value
-        self.change(task, desired_state=state, was_routed=stops and self._is_routed, stop_cause=stop_cause)
+        self.change(task, desired_state=state, was_routed=stops and is_routed(self.service), stop_cause=stop_cause)
 
     def remove(self, tasks: Iterable[Task], cause: EndCause | None = None) -> None:
         """Mark tasks for removal while there is room. The reaper deletes them when they have stopped."""

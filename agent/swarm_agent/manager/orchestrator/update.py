@@ -60,6 +60,7 @@ from .attempts import has_done_its_work
 from .defaults import update_config
 from .dependencies import Wait
 from .faults import fault_obstacle
+from .former_routes import keep_former_routes
 from .service_plan import ServicePlan
 from .slots import why_needed
 from .stop_first import finds_room_soon, is_unplaceable, obstacle
@@ -310,6 +311,7 @@ def _pause_or_roll_back(plan: ServicePlan, status: UpdateStatus, config: UpdateC
                 state=UpdatePhase.ROLLBACK_STARTED, started_at=plan.now_text, message=f"update rolled back {why}"
             ),
         )
+        plan.change_service(former_routes=keep_former_routes(plan.tx, service, plan.service).former_routes)
         return
     word = "rollback" if rollback and config.failure_action == "rollback" else "update"
     state = UpdatePhase.ROLLBACK_PAUSED if rollback else UpdatePhase.PAUSED

@@ -20,7 +20,7 @@ from msgspec.structs import replace
 
 from swarm_agent.manager.control import levels
 from swarm_agent.manager.control.route_labels import is_referenced
-from swarm_agent.manager.control.routes import claimants, routed
+from swarm_agent.manager.control.routes import claimants, list_routed_versions
 from swarm_agent.manager.control.site_certificates import own_certificate, settings_of
 from swarm_agent.manager.predicates import serving_routers
 from swarm_agent.manager.reconcile.single_loop import SingleLoop
@@ -98,7 +98,9 @@ class CertificateLoop(SingleLoop):
 
     def concerns(self, change: Change) -> bool:
         if change.kind is Service:
-            return any(routes.HOST in it.spec.labels for it in (change.old, change.new) if it is not None)
+            return any(
+                routes.HOST in it.spec.labels or it.former_routes for it in (change.old, change.new) if it is not None
+            )
         if change.kind is Secret:
             view, name = self._store.view(), (change.new or change.old).spec.name.lower()
             settings, _ = settings_of(view)
@@ -114,7 +116,7 @@ class CertificateLoop(SingleLoop):
             return
         self.every = LONGEST_SLEEP
         settings, invalid = settings_of(view)
-        hosts = dict.fromkeys(host for _, wanted in routed(view) for host in wanted.hosts)
+        hosts = dict.fromkeys(host for _, wanted in list_routed_versions(view) for host in wanted.hosts)
         sources = {name: source_of(view, name, settings) for name in hosts}
         await self._cancel_outdated(sources, settings)
         now = self._clock()

@@ -8,12 +8,14 @@ from msgspec.structs import replace
 
 from swarm_agent.manager.allocator.routers import router_network
 from swarm_agent.manager.control.maintenance import list_reminders
+from swarm_agent.manager.control.route_versions import find_served
 from swarm_agent.manager.control.routes import (
     CLOSED,
     NO_ROUTER,
     authorizer_of,
     claimants,
     guard_warnings,
+    is_too_new,
     route_owner,
     routed,
     users_of,
@@ -37,7 +39,7 @@ from swarm_client.rules.words import format_count
 
 from .floating import floating_addresses
 from .schedule import DAY, account_digest, is_held_back
-from .table import id_of, is_too_new, own_proxies, route_table
+from .table import id_of, own_proxies, route_table
 
 EXPIRES_SOON = 21 * DAY
 """How long before its end a user's own certificate gets a warning, or after two thirds of its life if that is later."""
@@ -118,6 +120,8 @@ class RouteFacts:
         other = route_owner(self._view, host, wanted.path)
         if other is not None and other.id != service.id:
             found.faults.append(f"service {other.spec.name} also has {host}{wanted.path}, and gets its requests")
+        if find_served(self._view, service) is not service:
+            found.waits.append(f"service {service.spec.name} still has the routes and guards of its old tasks")
         self._judge_routers(found, service, wanted)
         if is_too_new(self._view, service):
             found.faults.append(f"the labels of service {service.spec.name} need feature level 4; upgrade all hosts")

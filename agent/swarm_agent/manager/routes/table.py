@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import hashlib
-from collections.abc import Iterator
 from functools import lru_cache
 
 import msgspec
@@ -14,18 +13,20 @@ from swarm_agent.manager.allocator.ports import router_ports
 from swarm_agent.manager.control import levels
 from swarm_agent.manager.control.maintenance import list_maintenance_orders
 from swarm_agent.manager.control.route_labels import is_referenced
-from swarm_agent.manager.control.routes import authorizer_of, precedence, routed, users_of, wants_tasks
+from swarm_agent.manager.control.route_versions import list_withheld
+from swarm_agent.manager.control.routes import authorizer_of, list_served, users_of, wants_tasks
 from swarm_agent.manager.control.site_certificates import settings_of
 from swarm_agent.manager.control.site_pages import read_error_page
 from swarm_agent.manager.feeds import Feed
-from swarm_agent.model.levels import V0_5, V0_6, V0_8
+from swarm_agent.model.levels import V0_6, V0_8
 from swarm_agent.model.network.rows import HTTPS_PORT
-from swarm_agent.model.objects import Cluster, Config, Node, Secret, Service
+from swarm_agent.model.objects import Cluster, Config, Node, Secret, Service, Task
 from swarm_agent.model.routing.certificates import Certificate, Issuers
 from swarm_agent.model.routing.maintenance import Maintenance
 from swarm_agent.model.routing.route_messages import HttpRoute, OwnProxy, Routes, RouteTable, ServedCertificate
 from swarm_agent.model.routing.route_rules import NO_RULES, Pairs
-from swarm_agent.model.routing.routes import HOST, SEND_PROXY, DeclaredRoute, fit_to_level, is_router, level_of
+from swarm_agent.model.routing.routes import HOST, SEND_PROXY, DeclaredRoute, is_router
+from swarm_agent.model.routing.versions import find_former_routes, is_switching
 from swarm_agent.model.service.extensions import port_addresses, publish_nodes
 from swarm_agent.model.service.runs import stack_in
 from swarm_agent.store.view import Change, Reader
@@ -39,7 +40,11 @@ def message_for(view: Reader, node: Node) -> Routes | None:
 
 
 def _matters(view: Reader, change: Change) -> bool:
+    if change.kind is Task:
+        return _may_move_routes(view, change.new or change.old)
     if change.kind is Service:
+        if change.old is not None and change.old.former_routes:
+            return True
         specs = [one.spec for one in (change.old, change.new) if one is not None]
         # A service without a route can still hide the one that a forward auth meant.
         return any(HOST in it.labels or router_ports(it) or is_referenced(view, it.name) for it in specs)
@@ -48,8 +53,17 @@ def _matters(view: Reader, change: Change) -> bool:
     return change.kind is not Issuers or change.old is None
 
 
+def _may_move_routes(view: Reader, task: Task) -> bool:
+    if (service := view.get(Service, task.service_id)) is None:
+        return False
+    has_giver = any(view.get(Service, giver_id) for giver_id in service.takes_routes_from)
+    return has_giver or is_switching(service) or find_former_routes(service, task) is not None
+
+
 FEED = Feed(
-    kinds=(Service, Secret, Config, Certificate, Issuers, Cluster, Maintenance), compute=message_for, matters=_matters
+    kinds=(Service, Task, Secret, Config, Certificate, Issuers, Cluster, Maintenance),
+    compute=message_for,
+    matters=_matters,
 )
 
 
@@ -73,6 +87,9 @@ def route_table(view: Reader) -> RouteTable | None:
         stacks=_list_stacks(view, ids) if levels.current(view) >= V0_8 else None,
         error_pages=_list_error_pages(view, routes),
         maintenance=list_maintenance_orders(view),
+        withheld=tuple(
+            sorted(id_ for service in view.find(Service, routed="yes") for id_ in list_withheld(view, service))
+        ),
     )
     content = msgspec.msgpack.encode([table, [(one.id, one.names) for one in certificates]])
     return replace(table, certificates=certificates, digest=hashlib.sha256(content).hexdigest()[:32])
@@ -80,23 +97,16 @@ def route_table(view: Reader) -> RouteTable | None:
 
 def _routes(view: Reader) -> tuple[HttpRoute, ...]:
     """One route for each name and path, sorted by both."""
-    found: dict[tuple[str, str], HttpRoute] = {}
-    for service, wanted in sorted(routed(view), key=lambda pair: precedence(pair[0])):
-        if is_too_new(view, service):
-            continue
-        for declared in fit_to_level(wanted, levels.current(view)).routes:
-            for route in _resolved(view, service, declared):
-                found.setdefault((route.host, route.path), route)
-    return tuple(found[key] for key in sorted(found))
+    found = []
+    resolved: dict[tuple[str, DeclaredRoute], HttpRoute] = {}
+    for (host, _), (service, declared) in sorted(list_served(view).items()):
+        if (service.id, declared) not in resolved:
+            resolved[service.id, declared] = _resolved(view, service, declared)
+        found.append(replace(resolved[service.id, declared], host=host))
+    return tuple(found)
 
 
-def is_too_new(view: Reader, service: Service) -> bool:
-    """Whether some router could drop the service's rules. Releases before 0.5 stored any label."""
-    known = max(levels.current(view), V0_5)
-    return any(level_of(*label) > known for label in service.spec.labels.items())
-
-
-def _resolved(view: Reader, service: Service, declared: DeclaredRoute) -> Iterator[HttpRoute]:
+def _resolved(view: Reader, service: Service, declared: DeclaredRoute) -> HttpRoute:
     # msgspec leaves out only the default object itself. Managers of release 0.5 must compute the same digest.
     spec, rules = service.spec, NO_RULES if declared.rules == NO_RULES else declared.rules
     route = HttpRoute(
@@ -110,7 +120,7 @@ def _resolved(view: Reader, service: Service, declared: DeclaredRoute) -> Iterat
     if rules.error_page:
         with contextlib.suppress(ValueError):  # the route then has the plain answers, and a warning
             route = replace(route, error_page_id=read_error_page(view, spec, rules.error_page)[0])
-    return (replace(route, host=host) for host in declared.hosts)
+    return route
 
 
 def _list_error_pages(view: Reader, routes: tuple[HttpRoute, ...]) -> Pairs:

@@ -105,6 +105,7 @@ class RouteTable(Object, frozen=True):
     stacks: Pairs | None = None  # each service's id and stack; None below level 6, where routers keep no requests
     error_pages: Pairs = ()  # each config's id and text; needs level 6
     maintenance: tuple[MaintenanceOrder, ...] = ()  # needs level 6
+    withheld: tuple[str, ...] = ()  # ids of the tasks whose version has other routes (versions.py); needs level 7
 
 
 class FloatingState(enum.StrEnum):

@@ -1,8 +1,8 @@
-"""Keeps a guarded path closed while it moves from one service to another. No I/O.
+"""Keeps a route served, and a guarded path closed, while it moves from one service to another. No I/O.
 
-A service usually gives up a route before another takes it. Meanwhile a shorter, open route would get the requests. So
-for a guarded path the taker goes first, and both claim the route until it is ready. Only the waits change: the cluster
-still checks the plan in the usual order, which shows each real conflict.
+If the giver went first, nobody or a shorter, open route would get the requests meanwhile. So the taker goes first, and
+both claim the route. The cluster moves it when the taker has passed its check. Only the waits change: the cluster still
+checks the plan with the giver first, which shows each real conflict.
 """
 
 from __future__ import annotations
@@ -22,6 +22,10 @@ from .guards import OPEN, build_guard_table, find_guards, get_present_spec
 
 LEVEL = 5
 """The feature level at which two services of a stack may claim one route."""
+TAKEOVER_LEVEL = 7
+"""The level at which the taker's check decides who gets the requests. Below it, only guarded paths are shared."""
+PROVEN = "proven"
+"""The condition of a giver's wait: the taker is ready, and not only running."""
 
 
 class _Giver(NamedTuple):
@@ -37,11 +41,13 @@ def review_route_moves(wanted: Needs | None, state: State, plan: Plan) -> None:
     if the services cannot wait."""
     givers = [_Giver(it.name, get_present_spec(it), it.spec) for it in plan.services.values()]
     givers += [_Giver(name, spec, {}) for name, spec in plan.removed_services.items()]
-    guarded = [giver for giver in givers if any(build_guard_table(giver.before).values())]
-    for giver, short in itertools.product(guarded, plan.services):
+    routed = [giver for giver in givers if _read_claims(giver.before)]
+    for giver, short in itertools.product(routed, plan.services):
         taker = plan.services[short]
         moving = _list_moving_addresses(giver, taker) if giver.name != taker.name else []
-        if not moving or (wanted is not None and _let_taker_go_first(giver, taker, wanted, state, plan)):
+        taken = (_read_claims(giver.before) - _read_claims(giver.after)) & _read_claims(taker.spec)
+        should_lead = moving or (taken and state.level >= TAKEOVER_LEVEL)
+        if should_lead and wanted is not None and _let_taker_go_first(giver, taker, wanted, state, plan):
             continue
         for host, path in moving:
             for name in _list_unguarded_services(host, path, giver, state, plan):
@@ -50,6 +56,10 @@ def review_route_moves(wanted: Needs | None, state: State, plan: Plan) -> None:
                     f"route. To keep it closed, guard all of {name} first, and open it after this deployment."
                 )
                 plan.warn(OPEN, name, fact)
+
+
+def _read_claims(spec: Json) -> set[tuple[str, str]]:
+    return read_route_claims(labels_of(spec))
 
 
 def _list_moving_addresses(giver: _Giver, taker: DeclareService) -> list[tuple[str, str]]:
@@ -65,19 +75,20 @@ def _list_moving_addresses(giver: _Giver, taker: DeclareService) -> list[tuple[s
 def _let_taker_go_first(giver: _Giver, taker: DeclareService, wanted: Needs, state: State, plan: Plan) -> bool:
     """Reorder the plan so that the taker starts first. Return whether that is possible."""
     short = state.to_short_name(giver.name)
-    is_shared = not read_route_claims(labels_of(giver.before)).isdisjoint(read_route_claims(labels_of(taker.spec)))
+    is_shared = not _read_claims(giver.before).isdisjoint(_read_claims(taker.spec))
     if short in wanted[taker.short] or _frees_more(giver, taker.spec) or (is_shared and state.level < LEVEL):
         return False
     if giver.after:
         freed = {name: it for name, it in plan.needs[taker.short].items() if name != short}
         if not (needs := add_waits(plan.needs | {taker.short: freed}, [short], taker.short)):
             return False
-        plan.needs = sort_needs(needs)
+        plan.needs = sort_needs(needs | {short: needs[short] | {taker.short: PROVEN}})
     for position, change in enumerate(plan.changes):
         if isinstance(change, Remove) and change.kind == "service" and change.name == giver.name:
-            if set(change.successors) - {taker.short}:
+            others = tuple(other for other in change.successors if other != taker.short)
+            if any(state.level < TAKEOVER_LEVEL or _frees_more(giver, plan.services[other].spec) for other in others):
                 return False  # it must end before another successor starts
-            plan.changes[position] = replace(change, successors=())
+            plan.changes[position] = replace(change, successors=others)
     plan.changes = [replace(taker, shares_routes=True) if is_shared and it is taker else it for it in plan.changes]
     return True
 

@@ -1,0 +1,69 @@
+"""Keeps the route labels of the tasks that a change of the spec outdates (model/routing/versions.py)."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from msgspec.structs import replace
+
+from swarm_agent.manager.predicates import UpdatePhase, has_ended, is_live
+from swarm_agent.model.levels import V0_9
+from swarm_agent.model.objects import FeatureLevel, FormerRoutes, Service, Task, UpdateStatus
+from swarm_agent.model.routing.route_rules import GUARDS
+from swarm_agent.model.routing.routes import DeclaredRoute, routing
+from swarm_agent.model.routing.versions import (
+    as_run_by,
+    find_former_routes,
+    is_routed,
+    is_switching,
+    select_route_labels,
+)
+from swarm_agent.model.service.extensions import follows_compose
+from swarm_agent.store.view import Reader
+
+from .tasks import age_order, is_dirty
+
+
+def is_routed_by_version(view: Reader, service: Service) -> bool:
+    """Return whether the service belongs to a Compose project, and all agents can tell its versions apart."""
+    level = view.get(FeatureLevel, FeatureLevel.ID)
+    return follows_compose(service.spec.labels) and level is not None and level.level >= V0_9
+
+
+def keep_former_routes(view: Reader, before: Service, after: Service) -> Service:
+    """Return `after` with its `former_routes`. Call this in the transaction that changes the spec."""
+    if not (is_routed(before) or is_routed(after)) or not is_routed_by_version(view, after):
+        return replace(after, former_routes=[])
+    tasks = sorted(view.find(Task, service_id=before.id), key=age_order)
+    # In a stop-first update, the version that visitors know may have only tasks that have ended.
+    relevant = [
+        task for task in tasks if not has_ended(task) or (is_switching(before) and find_former_routes(before, task))
+    ]
+    formers = []
+    for spec_version, task in {task.spec_version: task for task in relevant}.items():
+        labels = select_route_labels(as_run_by(before, task).spec.labels)
+        if _is_other_version(after, task) and not _only_adds_guards(labels, after.spec.labels):
+            formers.append(FormerRoutes(spec_version, labels))
+    after = replace(after, former_routes=formers)
+    if after.update_status is None and any(is_live(task) and find_former_routes(after, task) for task in tasks):
+        return replace(after, update_status=UpdateStatus(state=UpdatePhase.UPDATING, message="update in progress"))
+    return after
+
+
+def _is_other_version(service: Service, task: Task) -> bool:
+    """Placement and credentials outdate only some tasks of a version, and change no program."""
+    spec = replace(task.spec, placement=service.spec.task_template.placement)
+    return is_dirty(service, replace(task, spec=spec, registry_auth=service.registry_auth), None)
+
+
+def _only_adds_guards(old_labels: Mapping[str, str], new_labels: Mapping[str, str]) -> bool:
+    """Return whether the new routes are the old ones, with the same guards or additional ones."""
+    old, new = routing(old_labels), routing(new_labels)
+    if old is None or new is None:
+        return old is new
+    return len(old.routes) == len(new.routes) and tuple(map(_add_guards, old.routes, new.routes)) == new.routes
+
+
+def _add_guards(old: DeclaredRoute, new: DeclaredRoute) -> DeclaredRoute:
+    guards = {kind: getattr(old.rules, kind) or getattr(new.rules, kind) for kind in GUARDS}
+    return replace(old, rules=replace(old.rules, **guards), own_guards=new.own_guards)

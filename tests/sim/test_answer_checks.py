@@ -4,10 +4,11 @@ import asyncio
 import itertools
 
 import pytest
+from msgspec.structs import astuple, replace
 
 from swarm_agent.manager.control.services import pause_update
 from swarm_agent.model import levels
-from swarm_agent.model.routing.answer_checks import NO_ANSWER, AnswerFindings, AnswerReport, Tally, check_id
+from swarm_agent.model.routing.answer_checks import NO_ANSWER, AnswerFindings, AnswerReport, ProbeReply, Tally, check_id
 from swarm_agent.model.specs import Global, Placement, Replicated, ServiceMode
 
 from .answer_check_world import ABANDONED, AT_ONCE, HANGS, LABELS, ROLLING, STOP_FIRST, now, with_site
@@ -41,7 +42,8 @@ async def busy(site, config=ROLLING, **more):
 async def test_no_visitor_sees_a_version_that_fails_its_probe(site, config, replicas):
     await busy(site, config, replicas=replicas)
     assert await site.deploy("v2", broken) == "rollback_completed"
-    assert (site.check.state, site.check.evidence) == ("failed", "/ answered 500, and the old version answered 200")
+    assert site.check.state == "failed" and CHECK in site.check.evidence
+    assert site.check.evidence.startswith("/ answered 500, and the old version answered 200")
     assert set(site.visits) == {("v1", 200)}
     assert site.serving == ["v1"] * replicas
 
@@ -77,7 +79,7 @@ async def test_an_old_version_that_fails_too_blocks_nothing(site, config):
     await busy(site, config)
     site.versions["v1"] = broken
     assert await site.deploy("v2", broken) == "completed"
-    assert site.check.evidence.endswith("/ answered 500, and the old version answered 500") and site.check.excused
+    assert site.check.evidence.startswith("/ answered 500, and the old version answered 500") and site.check.excused
     await site.deploy("v3", broken)
     assert site.check.excused
 
@@ -217,10 +219,10 @@ async def test_an_update_outlasts_the_loss_of_a_host(site, config, after):
 async def test_a_first_version_fails_without_a_rollback_until_it_answers(site):
     site.versions["v1"] = broken
     await site.create()
-    await site.w.until(lambda: site.check.state == "failed", 10)
-    assert (site.check.evidence, site.serving) == ("/ answered 500", ["v1", "v1"])
+    await site.w.until(lambda: site.check.state == "failed", 20)
+    assert site.check.evidence.startswith("/ answered 500 (") and site.serving == ["v1", "v1"]
     await site.change(labels=LABELS | {"other": "label"})
-    await site.w.until(lambda: site.check.state == "failed", 10)
+    await site.w.until(lambda: site.check.state == "failed", 20)
     await asyncio.sleep(1000)
     del site.versions["v1"]
     await site.w.until(lambda: site.check.state == "passed", 10)
@@ -301,12 +303,12 @@ async def test_a_node_that_is_no_router_has_no_say(site):
 async def test_a_site_that_has_never_worked_fails_each_check_until_it_answers(site, config):
     site.versions["v1"] = broken
     await site.create(config)
-    await site.w.until(lambda: site.check.state == "failed", 10)
+    await site.w.until(lambda: site.check.state == "failed", 20)
     for image in ("v2", "v3"):
         assert await site.deploy(image, broken) == "completed"
         assert (site.check.state, site.check.excused, site.serving) == ("failed", False, [image] * 2)
     await site.change(labels=LABELS | {"other": "label"})
-    await site.w.until(lambda: site.check.state == "failed", 10)
+    await site.w.until(lambda: site.check.state == "failed", 20)
     await site.deploy("v4")
     assert site.check.state == "passed"
 
@@ -314,7 +316,9 @@ async def test_a_site_that_has_never_worked_fails_each_check_until_it_answers(si
 @pytest.mark.parametrize(
     ("label", "old", "new", "doubtful"),
     [
-        ("on", 200, 400, True),
+        ("on", 400, 400, True),
+        ("on", 200, 404, True),
+        ("/up", 200, 429, True),
         ("on", 200, 301, True),
         ("on", 302, 302, False),
         ("on", 404, 404, False),
@@ -409,3 +413,56 @@ async def test_a_version_that_fails_most_requests_is_doubtful_even_if_the_old_on
     await asyncio.sleep(10)
     assert await site.deploy("v2", lambda path: 200 if path == "/" else 500) == "completed"
     assert site.check.doubtful
+
+
+@with_site
+async def test_an_api_with_one_endpoint_is_protected_after_a_reload(site):
+    await site.create(AT_ONCE)
+    site.invite(10, ["/graphql"])
+    await asyncio.sleep(60)
+    site.versions["v2"] = lambda path: 500 if path == "/graphql" else 200
+    await site.change("v2")
+    await site.w.until(lambda: site.serving == ["v2", "v2"])
+    for router in site.routers:
+        router.reload()
+    assert await site.settle() == "rollback_completed"
+
+
+@in_each_order
+@with_site
+async def test_each_version_is_probed_with_its_own_route_settings(site, config):
+    labels = LABELS | {"swarm.http.path": "/api"}
+    site.versions |= {"v1": lambda path: 200 if path == "/api" else 500, "v2": broken}
+    await site.create(config, labels=labels)
+    await site.change("v2", labels=labels | {"swarm.http.strip_path": "true"})
+    assert await site.settle() == "rollback_completed"
+    assert site.check.evidence.startswith("/api answered 500, and the old version answered 200 (")
+
+
+@with_site
+async def test_a_named_path_is_the_way_out_of_a_false_alarm(site):
+    await site.create()
+    site.versions["v2"] = lambda path: 200 if path == "/up" else 500
+    await site.change("v2", labels=LABELS | {CHECK: "/up"})
+    assert await site.settle() == "completed"
+
+
+@in_each_order
+@with_site
+async def test_the_reports_of_level_6_routers_suffice(site, config):
+    def strip(replies):
+        return [ProbeReply(*astuple(reply)[:6]) for reply in replies]
+
+    def add_as_level_6(node_id, report, add=site.w.reports.add):
+        findings = {}
+        for id_, found in report.findings.items():
+            replies = {task_id: strip(of_task) for task_id, of_task in found.replies.items()}
+            findings[id_] = replace(found, replies=replies, old_replies=strip(found.old_replies), counted=False)
+        add(node_id, AnswerReport(findings=findings))
+
+    site.w.reports.add = add_as_level_6
+    await site.create(config, level=levels.V0_8)
+    began = now()
+    assert await site.deploy("v2") == "completed"
+    assert now() - began < 8 and not site.check.doubtful
+    assert await site.deploy("v3", broken) == "rollback_completed"

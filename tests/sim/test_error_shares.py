@@ -16,7 +16,8 @@ HISTORY = 60  # seconds of visitors before the deployment
 
 
 async def deploy_good_version(site):
-    """Both versions fail at random, in one burst, and on a path that a crawler may find at any time."""
+    """Both versions fail at random, in one burst, and on a path that a crawler may find at any time.
+    Probes fail as visitors do. In half of the sites, the application stands behind a proxy that does not change."""
     rng = site.w.rng
     await site.create(rng.choice([ROLLING, AT_ONCE, STOP_FIRST]), rng.randint(1, 3))
     noise = rng.choice([0.001, 0.01, 0.02, 0.05, 0.2])
@@ -30,12 +31,17 @@ async def deploy_good_version(site):
         await asyncio.sleep(HISTORY + rng.uniform(-10, 10))
         site.invite(5, ["/broken"])
 
-    site.versions["v1"] = answer
+    changed = await site.add("app", "app1") if rng.random() < 0.5 else site.id
+    await asyncio.sleep(1)
+    site.versions |= {"v1": answer if changed == site.id else site.forward, "app1": answer, "v2": answer}
     site.invite(rng.choice([0.1, 1, 5, 30]), PAGES)
     if rng.random() < 0.3:
         site.w.spawn(crawl())
     await asyncio.sleep(HISTORY)
-    return await site.deploy("v2", answer)
+    await site.begin()
+    await site.change("v2", of=changed)
+    result = await site.watch(changed)
+    return site.w.status(changed) if result.state == "passed" else result.evidence
 
 
 async def deploy_bad_version(site, rate, share):

@@ -168,6 +168,7 @@ def _bodies(stack: MarkedStack, acting_as: str) -> dict[str, list[Any]]:
         f"{OURS}/access-keys": [{"Name": "new", "Grant": {"Role": "deploy", "Stacks": [stack.name]}}],
         f"{OURS}/deployments": [{"Stack": stack.name}],
         OURS + "/deployments/{id}/backups": [{"Volume": stack.volume["Name"], "Job": "job"}],
+        OURS + "/deployments/{id}/site": [{"Phase": "before"}],
         OURS + "/deployments/{id}/end": [{"Result": "failed"}],
         f"{OURS}/images/builds": [{"Stack": stack.name, "Images": {stack.image.partition("@")[2]: []}}],
         f"{OURS}/images/layers": [{"Stack": stack.name}],

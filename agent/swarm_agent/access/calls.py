@@ -80,6 +80,7 @@ NEEDS: dict[Call, Need] = {
     ("POST", "/swarm-agent/v1/validate"): DEPLOY,
     ("POST", "/swarm-agent/v1/deployments"): DEPLOY,
     ("POST", "/swarm-agent/v1/deployments/{id}/backups"): DEPLOY,
+    ("POST", "/swarm-agent/v1/deployments/{id}/site"): DEPLOY,
     ("POST", "/swarm-agent/v1/deployments/{id}/end"): DEPLOY,
     ("GET", "/swarm-agent/v1/deployments/{id}/services"): DEPLOY,
     ("POST", "/swarm-agent/v1/retired/{id}/revive"): DEPLOY,

@@ -184,6 +184,7 @@ CALLS: dict[tuple[str, str], ApiCall] = {
     ("POST", "/swarm-agent/v1/deployments"): ApiCall(on_manager="deployments.begin"),
     ("DELETE", "/swarm-agent/v1/deployments"): ApiCall(on_manager="deployments.forget"),
     ("POST", "/swarm-agent/v1/deployments/{id}/backups"): ApiCall(on_manager="deployments.note_backup"),
+    ("POST", "/swarm-agent/v1/deployments/{id}/site"): ApiCall(on_manager="deployments.check_site"),
     ("POST", "/swarm-agent/v1/deployments/{id}/end"): ApiCall(on_manager="deployments.end"),
     ("GET", "/swarm-agent/v1/deployments/{id}/services"): ApiCall(on_manager="deployments.list_services"),
     ("GET", "/swarm-agent/v1/disks"): ApiCall(partial(_ask_disks, "show_usage")),

@@ -21,6 +21,7 @@ from swarm_agent.model.stack.deployments import (
     KeptService,
     Revival,
 )
+from swarm_agent.model.stack.site_checks import SiteQuestion
 from swarm_agent.store.store import Store
 from swarm_agent.store.tx import Tx
 
@@ -61,6 +62,11 @@ async def begin(context: Context) -> Response:
 async def note_backup(context: Context) -> Response:
     request = context.request.json(DeploymentBackup)
     return json_response(await context.store.update(lambda tx: history.note_backup(tx, context.term, request)))
+
+
+async def check_site(context: Context) -> Response:
+    question = context.request.json(SiteQuestion)
+    return json_response(await context.manager.site_checks.ask(context.store, context.term, question))
 
 
 async def end(context: Context) -> Response:

@@ -15,7 +15,7 @@ from swarm_agent.model.base import encode
 from swarm_agent.model.errors import BadRequest, Conflict, NotFound
 from swarm_agent.model.ids import new_id
 from swarm_agent.model.levels import V0_6, V0_7, V0_8, V0_9
-from swarm_agent.model.objects import Config, Network, Secret, Service
+from swarm_agent.model.objects import AnswerCheck, CheckState, Config, Network, Secret, Service
 from swarm_agent.model.requests import IPAMRequest, IPAMRequestConfig, NetworkCreateRequest
 from swarm_agent.model.service.depends_on import STACK
 from swarm_agent.model.specs import NetworkSpec, ServiceSpec
@@ -35,6 +35,7 @@ from swarm_agent.model.stack.deployments import (
     ProjectSource,
     Retired,
 )
+from swarm_agent.model.stack.site_checks import Baseline
 from swarm_agent.model.times import parse_rfc3339
 from swarm_agent.model.volume.project_folders import images_of
 from swarm_agent.store.tx import Tx
@@ -76,7 +77,7 @@ def begin(tx: Tx, request: Beginning, rng: random.Random, *, tidies_others: bool
     validate_object_name(request.stack)
     earlier = of_stack(tx, request.stack)
     for one in (it for it in earlier if it.result is DeploymentResult.RUNNING):
-        _drop_contents(tx, replace(one, result=DeploymentResult.INTERRUPTED))
+        _drop_contents(tx, replace(one, result=DeploymentResult.INTERRUPTED, site=None))
     for one in (it for it in earlier[: 1 - LISTED] if not it.kept):
         tx.delete(Deployment, one.id)
     if tidies_others:
@@ -87,6 +88,9 @@ def begin(tx: Tx, request: Beginning, rng: random.Random, *, tidies_others: bool
         id=new_id(rng), stack=request.stack, number=number, user=user, commit=commit, restores=request.restores
     )
     entry = _with_allowed(tx, entry, request.allowed)
+    if earlier and earlier[-1].baseline is not None:
+        entry = replace(entry, baseline=earlier[-1].baseline)
+        tx.update(replace(find(tx, earlier[-1].id), baseline=None))
     if request.lineage is not None and levels.current(tx) >= V0_7:
         entry = replace(entry, lineage=_checked_lineage(request.lineage))
     if levels.current(tx) >= V0_8:
@@ -99,7 +103,7 @@ def begin(tx: Tx, request: Beginning, rng: random.Random, *, tidies_others: bool
 
 def note_allowed(tx: Tx, id_: str, allowed: dict[str, str]) -> None:
     """Replace the waived findings of a running deployment. Raises NotFound, Conflict, BadRequest."""
-    tx.update(_with_allowed(tx, _running(tx, id_), allowed))
+    tx.update(_with_allowed(tx, find_running(tx, id_), allowed))
 
 
 def _with_allowed(view: Reader, entry: Deployment, allowed: dict[str, str]) -> Deployment:
@@ -134,7 +138,8 @@ def _checked_lineage(lineage: CommitLineage) -> CommitLineage:
     return lineage
 
 
-def _running(view: Reader, id_: str) -> Deployment:
+def find_running(view: Reader, id_: str) -> Deployment:
+    """Return an entry that has not ended. Raises NotFound, Conflict."""
     found = find(view, id_)
     if found.result is not DeploymentResult.RUNNING:
         raise Conflict(f"deployment {found.number} of {found.stack} has ended already: {found.result}")
@@ -144,7 +149,7 @@ def _running(view: Reader, id_: str) -> Deployment:
 def note_backup(tx: Tx, id_: str, request: DeploymentBackup) -> Deployment:
     """Enter a backup that runs or has just ended. Raises NotFound, Conflict, FailedPrecondition."""
     levels.require(tx, V0_7, "a backup in the history of a stack")
-    entry, volume = _running(tx, id_), records.find_volume(tx, request.volume)
+    entry, volume = find_running(tx, id_), records.find_volume(tx, request.volume)
     state = tx.get(BackupState, volume.id) or BackupState()
     stored = next((it for it in state.snapshots if it.job == request.job), None)
     is_running = state.job is not None and (state.job.id, state.job.action) == (request.job, JobAction.BACKUP)
@@ -165,7 +170,7 @@ def keep(id_: str, service: Service, tx: Tx) -> None:
     """Store a service with what it refers to. Raises NotFound, Conflict."""
     joined = (tx.get(Network, it.target) for it in service.spec.task_template.networks)
     kept = KeptService(
-        id=f"{_running(tx, id_).id}.{service.id}",
+        id=f"{find_running(tx, id_).id}.{service.id}",
         deployment_id=id_,
         spec=service.spec,
         blobs=list(dict.fromkeys(_blobs(tx, service.spec))),
@@ -226,9 +231,10 @@ def finish(tx: Tx, id_: str, result: DeploymentResult) -> Deployment:
     """A deployment that repeats the one before takes its place among the kept ones. Raises NotFound, Conflict."""
     if result is DeploymentResult.RUNNING:
         raise BadRequest("running is not a valid final result of a deployment")
-    ended = replace(_running(tx, id_), result=result)
+    ended = replace(find_running(tx, id_), result=result)
+    ended = replace(ended, baseline=_hand_on_baseline(ended), site=None)
     if levels.current(tx) >= V0_8:
-        ended = replace(ended, evidence=_collect_evidence(tx, ended))
+        ended = replace(ended, evidence=_collect_evidence(tx, ended) | ended.evidence)
     before = [it for it in of_stack(tx, ended.stack) if it.number < ended.number]
     if result is DeploymentResult.FAILED and before and before[-1].source is not None:
         ended = replace(ended, source=before[-1].source)  # a failure does not give the stack to another project
@@ -243,12 +249,25 @@ def finish(tx: Tx, id_: str, result: DeploymentResult) -> Deployment:
     return tx.update(replace(ended, kept=True, images=images))
 
 
+def _hand_on_baseline(ended: Deployment) -> Baseline | None:
+    """Return the baseline if the deployment may have left damage, which must not excuse the next one.
+    A pass holds only for the evidence so far, so it does not clear a deployment that was interrupted."""
+    has_passed = ended.site is not None and ended.site.result.state is CheckState.PASSED
+    has_failed = ended.result is DeploymentResult.FAILED and not has_passed
+    return ended.baseline if has_failed or ended.result is DeploymentResult.INTERRUPTED else None
+
+
+def find_own_check(service: Service, deployment: Deployment) -> AnswerCheck | None:
+    """Return the service's check of answers, if it has started during the deployment."""
+    check = service.answer_check
+    return check if check and parse_rfc3339(check.started_at) >= parse_rfc3339(deployment.created_at) else None
+
+
 def _collect_evidence(view: Reader, deployment: Deployment) -> dict[str, str]:
     """Return the evidence of each check of answers that has started during a deployment, by service."""
     found = {}
     for service in services_of(view, deployment.stack):
-        check = service.answer_check
-        if check and check.evidence and parse_rfc3339(check.started_at) >= parse_rfc3339(deployment.created_at):
+        if (check := find_own_check(service, deployment)) and check.evidence:
             found[service.spec.name] = check.evidence
     return found
 

@@ -43,6 +43,7 @@ from .routes import answer_check_orders
 from .routes import table as route_table
 from .routes.certificate_loop import CertificateLoop
 from .routes.routers import RouterStates
+from .routes.site_checks import SiteChecks
 from .row_signing import RowSigning
 from .scheduler.core import Scheduler
 from .volumes import orders as volume_orders
@@ -87,6 +88,7 @@ class Leader:
     ) -> None:
         self._store, self._raft = store, raft
         self.dispatcher = Dispatcher(store, clock=clock, liveness=liveness, gossip_port=gossip_port, feeds=FEEDS)
+        self.site_checks = SiteChecks(store, self.dispatcher.reports)
         # Tasks pass through the loops in this order. Only the first must start before the others.
         self._loops: list[BackgroundLoop | Orchestrator] = [
             ClockRepair(store, clock=clock, restart=restart),
@@ -104,6 +106,7 @@ class Leader:
             EncryptionSwitch(store),
             CertificateLoop(store, clock=clock),
             RouterStates(store, self.dispatcher.reports),
+            self.site_checks,
             BackupLoop(store, self.dispatcher.reports, clock=clock, rng=rng),
             StateSaver(store, clock=clock),
             ProofLoop(store, self.dispatcher.reports, clock=clock, rng=rng),

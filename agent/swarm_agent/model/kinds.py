@@ -137,7 +137,10 @@ KINDS: dict[Kind, Traits] = {
         },
         listed=False,
     ),
-    Deployment: Traits(indexes={"stack": lambda one: (one.stack,)}, listed=False),
+    Deployment: Traits(
+        indexes={"stack": lambda one: (one.stack,), "probed": lambda one: ("yes",) if one.is_probed else ()},
+        listed=False,
+    ),
     KeptService: Traits(
         indexes={
             "deployment_id": lambda kept: (kept.deployment_id,),

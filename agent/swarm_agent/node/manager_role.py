@@ -24,6 +24,7 @@ from swarm_agent.manager.dispatcher.dispatcher import Dispatcher
 from swarm_agent.manager.events import History
 from swarm_agent.manager.leader import KeysSettled, Leader
 from swarm_agent.manager.raft_roster import UNREACHABLE, can_remove
+from swarm_agent.manager.routes.site_checks import SiteChecks
 from swarm_agent.model.errors import MANAGER_NOT_READY, ClusterError, NoLeader, Unavailable, reason_of
 from swarm_agent.model.network.addresses import DEFAULT_GOSSIP_PORT
 from swarm_agent.model.objects import Cluster, Node
@@ -125,6 +126,13 @@ class ManagerRole:
     def dispatcher(self) -> Dispatcher | None:
         """The dispatcher; None unless this manager leads."""
         return self._leader.dispatcher if self._leader is not None else None
+
+    @property
+    def site_checks(self) -> SiteChecks:
+        """Raises NoLeader unless this manager leads."""
+        if self._leader is None:
+            raise NoLeader
+        return self._leader.site_checks
 
     @property
     def leader_addr(self) -> str:

@@ -1,7 +1,8 @@
 """Counts the visitors' requests to the old and the new version of a service, from HAProxy's counters (pure).
 
 A crawler can repeat a request that no version answers. So HAProxy also counts by path, and the failures of a path
-count only in proportion to the good answers that it has had, from either version.
+count only in proportion to the good answers that it has had, from either version. But a crawler only adds requests:
+if the usual good answers have ceased, the failures have taken their place, and all of them count.
 """
 
 from __future__ import annotations
@@ -16,6 +17,7 @@ HALF_LIFE = 600.0  # seconds after which a past request counts half
 BURST = 2.5  # seconds; an outage of two seconds spans this many between two readings
 FAILURES_PER_GOOD_ANSWER = 3
 NEW_BROKEN_PATHS = 2  # paths that begin to fail in a check and are excused; more point at the new version
+CEASED = 12  # good answers have ceased if fewer than one of this many usual ones arrives
 
 _PATH = re.compile(r"key=(\d+:\w+):(\w+):(?=.* conn_cur=(\d+))(?=.* http_req_cnt=(\d+))(?=.* http_fail_cnt=(\d+))")
 
@@ -34,29 +36,38 @@ class RecentPast:
     """The requests that each task has had lately."""
 
     def __init__(self) -> None:
-        self._tasks: dict[str, tuple[float, float]] = {}
+        self._tasks: dict[str, tuple[float, float, float]] = {}  # requests, failures and seconds
         self._time = 0.0
 
     def add(self, growth: Mapping[str, Tally], now: float) -> None:
         """Add the requests of all tasks since the last call. A task that is missing is forgotten."""
-        weight = 0.5 ** ((now - self._time) / HALF_LIFE)
+        elapsed = now - self._time
+        weight = 0.5 ** (elapsed / HALF_LIFE)
         earlier, self._tasks, self._time = self._tasks, {}, now
         for task_id, tally in growth.items():
-            requests, failed = earlier.get(task_id, (0.0, 0.0))
-            self._tasks[task_id] = (requests * weight + tally.requests, failed * weight + tally.failed)
+            requests, failed, seconds = (weight * value for value in earlier.get(task_id, (0.0, 0.0, 0.0)))
+            self._tasks[task_id] = (requests + tally.requests, failed + tally.failed, seconds + min(elapsed, HALF_LIFE))
 
     def sum_up(self, task_ids: Iterable[str]) -> Tally:
         """Return the past of these tasks together."""
         known = [self._tasks[task_id] for task_id in task_ids if task_id in self._tasks]
-        return Tally(round(sum(requests for requests, _ in known)), round(sum(failed for _, failed in known)))
+        return Tally(round(sum(requests for requests, _, _ in known)), round(sum(failed for _, failed, _ in known)))
+
+    def measure_good_rate(self, task_ids: Iterable[str]) -> float:
+        """Return the good answers a second of these tasks together."""
+        known = (self._tasks[task_id] for task_id in task_ids if task_id in self._tasks)
+        return sum((requests - failed) / seconds for requests, failed, seconds in known if seconds)
 
 
 class AnswerCounts:
-    """The counts of one check. `before`: the old tasks' past. `paths`: the failing paths at the check's start."""
+    """The counts of one check. `before`: the old tasks' past. `usual_rate`: their good answers a second.
+    `paths`: the failing paths at the check's start."""
 
-    def __init__(self, before: Tally, paths: Mapping[str, Tally]) -> None:
+    def __init__(self, before: Tally, usual_rate: float, paths: Mapping[str, Tally]) -> None:
         self.new = self._old = self._burst = Tally()
         self._before, self._first_paths = before, paths
+        self._usual_rate = usual_rate
+        self._first_request: tuple[float, int] | None = None  # to a new task: its time, and the good answers until then
         self._blamed = 0
         self._totals: deque[tuple[float, Tally]] = deque()  # of the last BURST seconds
 
@@ -67,10 +78,19 @@ class AnswerCounts:
 
     def summarize(self, paths: Mapping[str, Tally], now: float) -> AnswerFindings:
         """Return the counts. `paths`: the paths with failures, as HAProxy has them now."""
-        self._blamed = max(self._blamed, min(self.new.failed, self._count_credible(paths)))
+        credible = self.new.failed if self._have_good_answers_ceased(now) else self._count_credible(paths)
+        self._blamed = max(self._blamed, min(self.new.failed, credible))
         excused = self.new.failed - self._blamed
         self._find_burst(self.new - Tally(excused, excused), now)
         return AnswerFindings(new=self.new, old=self._old, before=self._before, excused=excused, burst=self._burst)
+
+    def _have_good_answers_ceased(self, now: float) -> bool:
+        if not self.new.requests:
+            return False
+        both = self.new + self._old
+        good = both.requests - both.failed
+        since, good_before = self._first_request = self._first_request or (now, good)
+        return self._usual_rate * (now - since) >= CEASED * (good - good_before + 1)
 
     def _count_credible(self, paths: Mapping[str, Tally]) -> int:
         """Return the failures since the check's start, without those that a crawler may have caused."""

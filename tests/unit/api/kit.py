@@ -24,6 +24,8 @@ from swarm_agent.api.message import Request, Response
 from swarm_agent.identity.settings import Settings
 from swarm_agent.manager.control.cluster import complete_spec
 from swarm_agent.manager.events import History
+from swarm_agent.manager.feeds import HostReports
+from swarm_agent.manager.routes.site_checks import SiteChecks
 from swarm_agent.model import errors
 from swarm_agent.model.errors import Conflict, Unauthorized, Unavailable
 from swarm_agent.model.objects import (
@@ -69,9 +71,11 @@ class Manager:
     heard: set[str] = field(default_factory=set)  # nodes that are alive in gossip
     images: Announcements = field(default_factory=Announcements)
     history: History = field(init=False)
+    site_checks: SiteChecks = field(init=False)
 
     def __post_init__(self) -> None:
         self.history = History(self.store)
+        self.site_checks = SiteChecks(self.store, HostReports())
 
     @property
     def takes_writes(self) -> bool:

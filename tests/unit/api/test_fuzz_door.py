@@ -67,6 +67,7 @@ RIGHT: dict[str, Any] = {
     },
     "/swarm-agent/v1/deployments": {"Stack": "shop", "User": "u", "Commit": "c", "Restores": 1},
     "/swarm-agent/v1/deployments/{id}/backups": {"Volume": "data", "Job": "j", "Before": "migrate"},
+    "/swarm-agent/v1/deployments/{id}/site": {"Phase": "before", "Round": 0},
     "/swarm-agent/v1/deployments/{id}/end": {"Result": "succeeded"},
     "/swarm-agent/v1/retired/{id}/revive": {"Name": "key"},
     "/swarm-agent/v1/variables/{id}": {"Set": {"A": {"Data": "b", "Files": [".env"]}}, "Remove": ["B"], "User": "u"},

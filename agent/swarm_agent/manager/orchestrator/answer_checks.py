@@ -20,16 +20,15 @@ from swarm_agent.manager.predicates import UpdatePhase, is_running, serving_rout
 from swarm_agent.model.levels import V0_8
 from swarm_agent.model.objects import AnswerCheck, CheckState, FeatureLevel, Service, Task
 from swarm_agent.model.routing.answer_checks import (
-    PROBE_TIMEOUT,
     AnswerFindings,
     AnswerReport,
     asks_to_switch_at_once,
     begin_check,
     check_id,
     checks_answers,
+    list_old_probes,
     list_probes,
 )
-from swarm_agent.model.service.extensions import START_WITHIN_COMPOSE, start_within
 from swarm_agent.model.times import SECOND, parse_rfc3339
 
 from . import standby, verdicts
@@ -37,13 +36,8 @@ from .defaults import update_config
 from .service_plan import ServicePlan
 from .stop_first import is_unplaceable
 from .tasks import Cause, changed_ns
-from .verdicts import Judgement, Verdict
+from .verdicts import LONGER_WATCH, ROUTER_WAIT, Judgement, Verdict
 from .volumes import replaces_in_place
-
-ROUTER_WAIT = 3 * PROBE_TIMEOUT * SECOND
-"""How long a check waits for a router's result before it goes on without."""
-LONGER_WATCH = 30 * SECOND
-"""How much longer an update is watched while its failed requests allow no verdict."""
 
 
 def is_being_checked(service: Service) -> bool:
@@ -100,7 +94,7 @@ class AnswerCheckStep:
         """Return whether old tasks must keep running, because no router has probed them yet."""
         if not is_being_checked(self._plan.service) or not any(map(is_running, standby.split_versions(self._plan)[1])):
             return False
-        is_known = verdicts.knows_old_version(self._findings, list_probes(self._plan.service))
+        is_known = verdicts.knows_old_version(self._findings, list_old_probes(self._plan.service, self._level))
         return not is_known and not self._has_waited(parse_rfc3339(self._check.started_at))
 
     def conclude(self, watched_until: int) -> bool:
@@ -110,7 +104,6 @@ class AnswerCheckStep:
         if not is_being_checked(plan.service) or self._check.rechecks:
             return True
         running = list(filter(is_running, standby.split_versions(plan)[0]))
-        traffic = verdicts.judge_traffic(self._findings)
         began = parse_rfc3339(self._check.started_at)
         watched_until = max(watched_until, began + update_config(plan.service).monitor)
         if any(task.standby for task in running) or not plan.is_due(watched_until):
@@ -118,17 +111,15 @@ class AnswerCheckStep:
         if None in self._by_router and not self._has_waited(began):
             return False
         probes = verdicts.pick_worst(map(self._judge_task, running))
-        if Verdict.DOUBTFUL in (traffic.verdict, probes.verdict) and not plan.is_due(watched_until + LONGER_WATCH):
+        traffic = verdicts.judge_traffic(self._findings, is_final=plan.is_due(watched_until + LONGER_WATCH * SECOND))
+        worst = verdicts.pick_worst([probes, traffic])
+        if worst.verdict >= Verdict.OPEN:
             self._note(evidence="some requests have failed or hang; watching longer")
             return False
-        if probes.verdict is Verdict.UNKNOWN:
-            return False
-        if probes.verdict is Verdict.NO_WORSE:
-            excused = not self._check.never_worked
-            self._note(state=CheckState.FAILED, evidence=probes.evidence, rechecks=True, excused=excused)
+        if probes.verdict is Verdict.EXCUSED:
+            self._fail(probes.evidence, rechecks=True, excused=not self._check.never_worked)
         else:
-            doubtful = max(traffic.verdict, probes.verdict) > Verdict.GOOD
-            self._note(state=CheckState.PASSED, evidence=self._describe_success(traffic, probes), doubtful=doubtful)
+            self._pass(worst.verdict, self._describe_success(traffic, probes))
         return True
 
     # --- decisions ---------------------------------------------------------------------------------------------------
@@ -137,8 +128,7 @@ class AnswerCheckStep:
         service = self._plan.service
         if begin_check(service.spec, "") is None or update_state(service) not in ("", UpdatePhase.UPDATING):
             return False
-        level = self._plan.tx.get(FeatureLevel, FeatureLevel.ID)
-        return level is not None and level.level >= V0_8 and bool(serving_routers(self._plan.tx))
+        return self._level >= V0_8 and bool(serving_routers(self._plan.tx))
 
     def _is_updating(self, old: list[Task]) -> bool:
         """The plan that begins an update finds no status yet."""
@@ -156,16 +146,18 @@ class AnswerCheckStep:
         judged = {task.id: self._judge_task(task) for task in running}
         held = {task.id: judged[task.id] for task in running if task.standby}
         probes = verdicts.pick_worst(held.values())
-        worst = verdicts.pick_worst([*judged.values(), verdicts.judge_traffic(self._findings)])
-        if worst.verdict >= Verdict.BROKEN:
-            can_return = worst.verdict is Verdict.WORSE or any(map(is_running, old))
-            self._note(state=CheckState.FAILED, evidence=worst.evidence, rechecks=not can_return)
-            return f"because the new version does not work: {worst.evidence}" if can_return else ""
+        traffic = verdicts.judge_traffic(self._findings)
+        worst = verdicts.pick_worst([*judged.values(), traffic])
+        if worst.verdict is Verdict.BAD:
+            can_return = traffic.verdict is Verdict.BAD or bool(self._findings.old_replies) or any(map(is_running, old))
+            self._fail(worst.evidence, rechecks=not can_return)
+            return f"because the new version does not work: {self._check.evidence}" if can_return else ""
         if held:
-            self._note(evidence=probes.evidence if probes.verdict is Verdict.DOUBTFUL else "")
+            is_failing = probes.verdict is Verdict.OPEN and held.keys() <= self._findings.replies.keys()
+            self._note(evidence=probes.evidence if is_failing else "")
         if self._check.at_once and (any(map(is_unplaceable, new)) or any(replaces_in_place(plan, it) for it in old)):
             self._note(at_once=False)  # old tasks must make room
-        passed = [task for task in running if task.id not in held or held[task.id].verdict <= Verdict.NO_WORSE]
+        passed = [task for task in running if task.id not in held or held[task.id].verdict < Verdict.OPEN]
         if not self._check.at_once:
             standby.set_standby(plan, passed, False)
         elif standby.can_switch(plan, passed, old):
@@ -179,24 +171,22 @@ class AnswerCheckStep:
             return
         verdict, evidence = verdicts.pick_worst(map(self._judge_task, running))
         if verdict <= Verdict.ODD:
-            doubtful = verdict is Verdict.ODD
-            self._note(state=CheckState.PASSED, evidence=evidence, doubtful=doubtful, rechecks=False, excused=False)
-        elif verdict is Verdict.NO_WORSE or verdict >= Verdict.BROKEN:
-            self._note(state=CheckState.FAILED, evidence=evidence, rechecks=True)
-        elif verdict is Verdict.DOUBTFUL and not self._check.rechecks:
+            self._pass(verdict, evidence)
+        elif verdict is not Verdict.OPEN:
+            self._fail(evidence, rechecks=True, excused=self._check.excused)
+        elif self._findings.replies and not self._check.rechecks:
             self._note(evidence=evidence)
 
     def _judge_task(self, task: Task) -> Judgement:
         service = self._plan.service
-        start_seconds = (start_within(service.spec.labels) or START_WITHIN_COMPOSE) / SECOND
-        judgement = verdicts.judge_task(self._findings, list_probes(service), task.id, start_seconds)
         asked_at = max(changed_ns(task), parse_rfc3339(self._check.started_at))
-        if judgement.verdict is Verdict.UNKNOWN and not self._check.rechecks and self._has_waited(asked_at):
-            return Judgement(Verdict.ODD, judgement.evidence)
-        return judgement
+        unheard = Verdict.ODD if not self._check.rechecks and self._has_waited(asked_at) else Verdict.OPEN
+        probes, old_probes = list_probes(service), list_old_probes(service, self._level)
+        seconds = verdicts.read_start_seconds(service)
+        return verdicts.pick_worst(verdicts.judge_probes(self._findings, probes, old_probes, task.id, seconds, unheard))
 
     def _has_waited(self, asked_at: int) -> bool:
-        return self._plan.is_due(max(asked_at, self._since) + ROUTER_WAIT)
+        return self._plan.is_due(max(asked_at, self._since) + ROUTER_WAIT * SECOND)
 
     def _describe_success(self, traffic: Judgement, probes: Judgement) -> str:
         if not checks_answers(self._plan.service.spec.labels):
@@ -217,8 +207,20 @@ class AnswerCheckStep:
     def _check(self) -> AnswerCheck:
         return self._plan.service.answer_check or AnswerCheck()
 
+    @property
+    def _level(self) -> int:
+        stored = self._plan.tx.get(FeatureLevel, FeatureLevel.ID)
+        return stored.level if stored is not None else 0
+
     def _begin(self) -> None:
         self._plan.change_service(answer_check=begin_check(self._plan.service.spec, self._plan.now_text))
+
+    def _pass(self, verdict: Verdict, evidence: str) -> None:
+        doubtful = verdict is not Verdict.GOOD
+        self._note(state=CheckState.PASSED, evidence=evidence, doubtful=doubtful, rechecks=False, excused=False)
+
+    def _fail(self, evidence: str, *, rechecks: bool, excused: bool = False) -> None:
+        self._note(state=CheckState.FAILED, evidence=verdicts.add_remedy(evidence), rechecks=rechecks, excused=excused)
 
     def _note(self, **fields: Any) -> None:
         if (changed := replace(self._check, **fields)) != self._check:

@@ -1,4 +1,12 @@
-"""Judges a new version by the routers' findings, and words the evidence (pure).
+"""Judges a new version or a whole site by the routers' findings, and words the evidence (pure).
+
+1. The site is judged, whichever service changed. Its answers after the last change are compared with those before the
+   first (routes/site_checks.py), as a service's new tasks are compared with its old ones (answer_checks.py).
+   Only a failure on the old side is an excuse, and only for its own path.
+2. Passing needs evidence. A probe that is overdue or failing never passes by waiting. Each probe counts, and each
+   failure calls for more probes. Only a warm-up before the first good answer is free.
+3. A probe asks as a browser does (router/probes.py), and never for a visitor's URL. It fails without a whole answer,
+   with a 5xx status, in a redirect loop, and with a refusal that cannot be meant (`is_new_refusal`).
 
 tests/sim/test_error_shares.py simulates the thresholds; docs/reference/answer-checks.md has the rates.
 """
@@ -7,26 +15,40 @@ from __future__ import annotations
 
 import enum
 import math
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
+from swarm_agent.model.objects import Service
 from swarm_agent.model.routing.answer_checks import (
+    ANY_TASK,
     IN_A_ROW,
+    LONGEST_PATH,
     NO_ANSWER,
+    PROBE_TIMEOUT,
+    WINDOW,
     AnswerFindings,
+    Flaw,
     ProbeReply,
     Silence,
     Tally,
     TaskProbe,
+    is_excuse,
 )
-from swarm_client.rules.words import format_count
+from swarm_agent.model.service.extensions import ANSWER_CHECK, START_WITHIN_COMPOSE, start_within
+from swarm_agent.model.times import SECOND
+from swarm_client.rules.words import format_count, to_one_line
 
 PATIENCE = 5
-"""Seconds for which a new task may answer its probe with an error."""
-STARTING = (502, 503, 504)
-"""What a server answers while its application starts. It gets the service's time to start, and so does a task without
-an answer, whose host may be at fault."""
+"""Seconds for which a task that has passed a probe may fail it."""
+WARM_UP = 15
+"""Seconds for errors before the first good answer, and for silence after it, which may be the host's fault."""
+ROUTER_WAIT = 3 * PROBE_TIMEOUT
+"""Seconds after which a check goes on without a router's result, and warns."""
+LONGER_WATCH = 30
+"""Further seconds of watching while the visitors' failed requests allow no verdict."""
+MOST_FACTS = 4  # in the evidence of a site
 
+MIN_PROBE_SHARE = 0.5  # of failed probes; the old version has had too few probes to judge a smaller share
 MIN_FAILED = 5
 MIN_SHARE = 0.03
 MIN_FACTOR = 3  # of the new version's share of failures over the old version's
@@ -42,11 +64,9 @@ class Verdict(enum.IntEnum):
 
     GOOD = enum.auto()
     ODD = enum.auto()  # it passes, but the user should look at the evidence
-    NO_WORSE = enum.auto()  # the old version fails too
-    UNKNOWN = enum.auto()  # no router has a result
-    DOUBTFUL = enum.auto()  # it fails, but not yet for long or often enough
-    BROKEN = enum.auto()  # it fails, and no old version is known to work
-    WORSE = enum.auto()
+    EXCUSED = enum.auto()  # it fails, and so did the old version
+    OPEN = enum.auto()  # it takes more evidence
+    BAD = enum.auto()
 
 
 class Judgement(NamedTuple):
@@ -70,6 +90,7 @@ def merge_findings(reports: Sequence[AnswerFindings]) -> AnswerFindings:
         burst=sum((report.burst for report in reports), Tally()),
         new_silence=sum((report.new_silence for report in reports), Silence()),
         old_silence=sum((report.old_silence for report in reports), Silence()),
+        counted=bool(reports) and all(report.counted for report in reports),
     )
 
 
@@ -78,43 +99,84 @@ def pick_worst(judgements: Iterable[Judgement]) -> Judgement:
     return max(judgements, key=lambda judgement: judgement.verdict, default=Judgement(Verdict.GOOD))
 
 
-def knows_old_version(findings: AnswerFindings, probes: Sequence[TaskProbe]) -> bool:
-    """Return whether the old version has passed each probe, or has failed it repeatedly."""
-    replies = (_pick_reply(findings.old_replies, index) for index in range(len(probes)))
-    return all(reply is not None and not 0 < reply.failures < IN_A_ROW for reply in replies)
+def summarize(judgements: Sequence[Judgement]) -> Judgement:
+    """Return the worst verdict, with the evidence of all judgements that have it."""
+    worst = pick_worst(judgements).verdict
+    facts = list(dict.fromkeys(evidence for verdict, evidence in judgements if verdict is worst))
+    rest = [f"and {len(facts) - MOST_FACTS} more"] if len(facts) > MOST_FACTS else []
+    return Judgement(worst, "; ".join(facts[:MOST_FACTS] + rest))
 
 
-def judge_task(findings: AnswerFindings, probes: Sequence[TaskProbe], task_id: str, start_seconds: float) -> Judgement:
-    """Judge a new task by its probes. `start_seconds`: how long its application may take to start."""
-    replies = findings.replies.get(task_id, [])
-    return pick_worst(
-        _judge_reply(probe, _pick_reply(replies, index), _pick_reply(findings.old_replies, index), start_seconds)
-        for index, probe in enumerate(probes)
-    )
+def add_remedy(evidence: str) -> str:
+    """Return the evidence of a failed check, with the way out of a false alarm."""
+    return f"{evidence} (if that is expected, set the label {ANSWER_CHECK} to another path or to off)"
 
 
-def _pick_reply(replies: Iterable[ProbeReply], probe: int) -> ProbeReply | None:
-    """Return the best reply that any router got, because one router's path to the task may be broken."""
-    own = (reply for reply in replies if reply.probe == probe)
-    return min(own, key=lambda reply: (reply.status == NO_ANSWER, reply.failures), default=None)
+def read_start_seconds(service: Service) -> float:
+    """Return how long a service's application may take to start."""
+    return (start_within(service.spec.labels) or START_WITHIN_COMPOSE) / SECOND
 
 
-def _judge_reply(probe: TaskProbe, new: ProbeReply | None, old: ProbeReply | None, start_seconds: float) -> Judgement:
-    if new is None:
-        return Judgement(Verdict.UNKNOWN, f"no router has probed {probe.path}")
-    seen = f"{probe.path} {_describe_reply(new)}"
-    if new.status == NO_ANSWER:
-        seen += f" on port {new.port}"
-    compared = f"{seen}, and the old version {_describe_reply(old)}" if old is not None else seen
-    if not new.failures:
-        return Judgement(Verdict.ODD, compared) if _is_unexpected(probe, new, old) else Judgement(Verdict.GOOD, seen)
-    # A task that does not answer at all is worse than one with a broken page.
-    if old is not None and old.failures >= IN_A_ROW and (new.status != NO_ANSWER or old.status == NO_ANSWER):
-        return Judgement(Verdict.NO_WORSE, compared)
-    may_recover = new.status == NO_ANSWER or (new.status in STARTING and not new.has_passed)
-    if new.failures < IN_A_ROW or new.seconds < (start_seconds if may_recover else PATIENCE):
-        return Judgement(Verdict.DOUBTFUL, f"{seen}; trying again")
-    return Judgement(Verdict.BROKEN if old is None else Verdict.WORSE, compared)
+# --- probes ----------------------------------------------------------------------------------------------------------
+
+
+def knows_old_version(findings: AnswerFindings, old_probes: Sequence[TaskProbe | None]) -> bool:
+    """Return whether the old version has shown how it answers each probe."""
+    replies = (pick_old_reply(findings, index) for index, probe in enumerate(old_probes) if probe is not None)
+    return all(reply is not None and reply.is_surveyed for reply in replies)
+
+
+def pick_old_reply(findings: AnswerFindings, index: int) -> ProbeReply | None:
+    """Return the old version's best reply to a probe."""
+    return min(_select_replies(findings.old_replies, index), key=lambda reply: reply.failures, default=None)
+
+
+def _select_replies(replies: Iterable[ProbeReply], index: int) -> list[ProbeReply]:
+    """Return the routers' replies to one probe. A router that alone gets no answer may have a broken network path."""
+    own = [reply for reply in replies if reply.probe == index]
+    return [reply for reply in own if reply.status != NO_ANSWER] or own
+
+
+def judge_probes(
+    findings: AnswerFindings,
+    probes: Sequence[TaskProbe],
+    old_probes: Sequence[TaskProbe | None],
+    task_id: str,
+    start_seconds: float,
+    unheard: Verdict,
+) -> Iterator[Judgement]:
+    """Judge each probe of a task by the best result of any router. `unheard`: the verdict if none has a result."""
+    for index, (probe, old_probe) in enumerate(zip(probes, old_probes, strict=True)):
+        subject, old = probe.url if task_id == ANY_TASK else probe.visible_path, pick_old_reply(findings, index)
+        judgements = []
+        for new in _select_replies(findings.replies.get(task_id, ()), index):
+            is_excused = new.failures and old is not None and is_excuse(probe, new.status, old_probe, old)
+            verdict = Verdict.EXCUSED if is_excused else _judge_reply(probe, new, old, start_seconds)
+            evidence = f"{subject} {_describe_reply(new)}"
+            if verdict is Verdict.OPEN:
+                evidence += "; trying again"
+            elif verdict is not Verdict.GOOD and old is not None and old_probe is not None:
+                evidence += f", and the old version {_describe_reply(old)}"
+                evidence += f" for {old_probe.url}" if old_probe.url != probe.url else ""
+            judgements.append(Judgement(verdict, evidence))
+        yield min(judgements, default=Judgement(unheard, f"no router has probed {subject}"))
+
+
+def _judge_reply(probe: TaskProbe, new: ProbeReply, old: ProbeReply | None, start_seconds: float) -> Verdict:
+    if new.failures >= IN_A_ROW and new.seconds >= _choose_patience(new, start_seconds):
+        return Verdict.BAD
+    has_all_probes = new.tally.requests >= WINDOW
+    if has_all_probes and new.tally.share >= MIN_PROBE_SHARE and _exceeds(new.tally, old.tally if old else Tally()):
+        return Verdict.BAD
+    if new.failures or new.overdue or not (new.is_convincing or has_all_probes):
+        return Verdict.OPEN
+    return Verdict.ODD if new.tally.failed >= MIN_FAILED or _is_unexpected(probe, new, old) else Verdict.GOOD
+
+
+def _choose_patience(reply: ProbeReply, start_seconds: float) -> float:
+    if reply.is_starting:
+        return start_seconds
+    return PATIENCE if reply.has_passed and reply.status != NO_ANSWER else WARM_UP
 
 
 def _is_unexpected(probe: TaskProbe, new: ProbeReply, old: ProbeReply | None) -> bool:
@@ -124,16 +186,30 @@ def _is_unexpected(probe: TaskProbe, new: ProbeReply, old: ProbeReply | None) ->
 
 
 def _describe_reply(reply: ProbeReply) -> str:
-    return "gave no answer" if reply.status == NO_ANSWER else f"answered {reply.status}"
+    if reply.overdue and not reply.failures:
+        return "is slow to answer"
+    if reply.tally.failed > reply.failures:
+        return f"failed {reply.tally.failed} of {format_count(reply.tally.requests, 'probe')}"
+    if reply.flaw is Flaw.LOOP:
+        return "redirected in a loop"
+    if reply.status == NO_ANSWER:
+        text = f"gave no answer on port {reply.port}" if reply.port and not reply.led_to else "gave no answer"
+    else:
+        text = f"answered {reply.status}" + (" with a truncated body" if reply.flaw is Flaw.TRUNCATED else "")
+    return f"{text} at {to_one_line(reply.led_to, LONGEST_PATH)}" if reply.led_to else text
 
 
-def judge_traffic(findings: AnswerFindings) -> Judgement:
-    """Compare the shares of failed and of unanswered requests of the new and the old version."""
-    failures, silence = _judge_failures(findings), findings.new_silence
-    if not silence.unanswered or silence.unanswered < MIN_SILENT_SHARE * silence.sent:
-        return failures
-    evidence = f"{format_count(silence.sent, 'request')}, {silence.unanswered} got no answer"
-    return pick_worst([Judgement(_judge_silence(silence, findings.old_silence), evidence), failures])
+# --- visitors --------------------------------------------------------------------------------------------------------
+
+
+def judge_traffic(findings: AnswerFindings, *, is_final: bool = False) -> Judgement:
+    """Compare the shares of failed and of unanswered requests of the new and the old version. More visitors cannot be
+    ordered, so a question that is still open when the watch `is_final` ends as a warning."""
+    worst, silence = _judge_failures(findings), findings.new_silence
+    if silence.unanswered and silence.unanswered >= MIN_SILENT_SHARE * silence.sent:
+        evidence = f"{format_count(silence.sent, 'request')}, {silence.unanswered} got no answer"
+        worst = pick_worst([Judgement(_judge_silence(silence, findings.old_silence), evidence), worst])
+    return Judgement(Verdict.ODD, worst.evidence) if is_final and worst.verdict is Verdict.OPEN else worst
 
 
 def _judge_silence(new: Silence, old: Silence) -> Verdict:
@@ -142,7 +218,7 @@ def _judge_silence(new: Silence, old: Silence) -> Verdict:
     if not _exceeds(Tally(new.sent, new.unanswered), usual):
         return Verdict.GOOD
     is_common = abandoned.failed >= MIN_FAILED and abandoned.share >= MIN_SILENT_SHARE and _exceeds(abandoned, usual)
-    return Verdict.WORSE if is_common and _bound_chance(abandoned, usual) < MAX_CHANCE else Verdict.DOUBTFUL
+    return Verdict.BAD if is_common and _bound_chance(abandoned, usual) < MAX_CHANCE else Verdict.OPEN
 
 
 def _judge_failures(findings: AnswerFindings) -> Judgement:
@@ -155,22 +231,24 @@ def _judge_failures(findings: AnswerFindings) -> Judgement:
         is_odd = findings.new.failed >= MIN_FAILED and is_high
         return Judgement(Verdict.ODD if is_odd else Verdict.GOOD, evidence)
     has_begun_to_fail = findings.old.failed >= IN_A_ROW and new.share < MIN_FACTOR * findings.old.share
-    if has_begun_to_fail or _only_old_fails_probe(findings):
-        return Judgement(Verdict.NO_WORSE, f"{evidence}; the old version now fails too")
+    if has_begun_to_fail or _has_old_probe_begun_to_fail(findings):
+        return Judgement(Verdict.EXCUSED, f"{evidence}; the old version now fails too")
     usual = old if old.failed or old.requests > ASSUMED.requests else ASSUMED
     lasting = new - findings.burst  # one short outage decides nothing
     is_worse = lasting.failed >= MIN_FAILED and _exceeds(lasting, old) and _bound_chance(lasting, usual) < MAX_CHANCE
-    return Judgement(Verdict.WORSE if is_worse else Verdict.DOUBTFUL, evidence)
+    return Judgement(Verdict.BAD if is_worse else Verdict.OPEN, evidence)
 
 
 def _exceeds(new: Tally, old: Tally) -> bool:
     return new.share >= max(MIN_SHARE, MIN_FACTOR * old.share)
 
 
-def _only_old_fails_probe(findings: AnswerFindings) -> bool:
-    """Return whether the old version fails a probe that the new one has passed, as after a migration."""
+def _has_old_probe_begun_to_fail(findings: AnswerFindings) -> bool:
+    """Return whether the old tasks have begun to fail during the check, as in an outage of the database."""
     passed = {reply.probe for replies in findings.replies.values() for reply in replies if reply.has_passed}
-    return any(reply.failures and reply.status != NO_ANSWER and reply.probe in passed for reply in findings.old_replies)
+    failing = (reply for reply in findings.old_replies if reply.failures and reply.status != NO_ANSWER)
+    # A router of level 6 has no tally, and does not say whether an old task has passed.
+    return any(reply.probe in passed and (reply.has_passed or not reply.tally.requests) for reply in failing)
 
 
 def _bound_chance(new: Tally, old: Tally) -> float:

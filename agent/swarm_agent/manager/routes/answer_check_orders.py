@@ -1,20 +1,38 @@
-"""Computes the routers' orders for answer checks (orchestrator/answer_checks.py), from the store alone."""
+"""Computes the routers' orders for the answer checks of services and of sites, from the store alone."""
 
 from __future__ import annotations
 
+import zlib
+from collections.abc import Sequence
+
+from msgspec.structs import replace
+
+from swarm_agent.manager import history
+from swarm_agent.manager.control import levels
+from swarm_agent.manager.control.routes import claimants, route_owner
 from swarm_agent.manager.feeds import Feed
 from swarm_agent.manager.orchestrator.answer_checks import is_being_checked
 from swarm_agent.manager.orchestrator.tasks import is_dirty
-from swarm_agent.manager.predicates import UpdatePhase, has_ended, update_state
+from swarm_agent.manager.predicates import UpdatePhase, has_ended, is_live, update_state
+from swarm_agent.model.base import encode
+from swarm_agent.model.levels import V0_9
 from swarm_agent.model.objects import Node, Service, Task
 from swarm_agent.model.routing.answer_checks import (
     AnswerCheckOrder,
     AnswerCheckOrders,
+    ProbeRoute,
     check_id,
     checks_answers,
+    list_old_probes,
+    list_probe_routes,
     list_probes,
+    pair_probes,
+    recall_old_version,
 )
 from swarm_agent.model.routing.routes import is_router
+from swarm_agent.model.service.depends_on import STACK
+from swarm_agent.model.stack.deployments import Deployment
+from swarm_agent.model.stack.site_checks import Baseline
 from swarm_agent.store.view import Change, Reader
 
 
@@ -29,6 +47,8 @@ def compute_orders(view: Reader, node: Node) -> AnswerCheckOrders | None:
         standby += (task.id for task in tasks if task.standby)
         if is_being_checked(service):
             answer_checks.append(_describe_check(view, service, tasks))
+    for entry in sorted(view.find(Deployment, probed="yes"), key=lambda entry: entry.id):
+        answer_checks += list_site_orders(view, entry)
     return AnswerCheckOrders(answer_checks=tuple(answer_checks), standby=tuple(sorted(standby)))
 
 
@@ -39,17 +59,76 @@ def _describe_check(view: Reader, service: Service, tasks: list[Task]) -> Answer
     # An old task that never had visitors is no measure for the new version.
     has_switched = any(task.id in new and not task.standby for task in tasks)
     served = {task.id for task in tasks if task.id in old and (has_switched or not task.standby)}
-    return AnswerCheckOrder(
+    order = AnswerCheckOrder(
         check_id(service), service.id, list_probes(service), tuple(sorted(new)), tuple(sorted(served)), counts
     )
+    if (level := levels.current(view)) < V0_9:
+        return order
+    routes, old_routes = _list_routes(view, [service]), _list_routes(view, [recall_old_version(service)])
+    return replace(order, old_probes=list_old_probes(service, level), routes=routes, old_routes=old_routes)
+
+
+def _list_routes(view: Reader, services: Sequence[Service]) -> tuple[ProbeRoute, ...]:
+    """Return the routes of these services, and as dead ends those that other services have under the same names."""
+    routes = [route for service in services for route in list_probe_routes(service)]
+    own = {service.id for service in services}
+    for host in sorted({host for route in routes for host in route.hosts}):
+        for other, wanted in claimants(view, host):
+            if other.id not in own:
+                routes += (ProbeRoute((host,), path) for name, path in wanted.claims if name == host)
+    return tuple(routes)
+
+
+def list_site_orders(view: Reader, entry: Deployment) -> list[AnswerCheckOrder]:
+    """Return an order for each service that the entry's site check judges."""
+    if entry.site is None:
+        return []
+    services = [service for service in history.services_of(view, entry.stack) if _is_part_of_site(view, service)]
+    services.sort(key=lambda service: service.spec.name)
+    routes, question, orders = _list_routes(view, services), entry.site.question, []
+    for service in services:
+        probes, tasks = list_probes(service), _list_live_tasks(view, service)
+        # Replies name their probe by its index, so other probes need another id.
+        id_ = f"{service.id}@{entry.id}/{question.phase}/{question.round}/{zlib.crc32(encode(probes))}"
+        order = AnswerCheckOrder(id_, service.id, probes, counts=True, of_site=True)
+        if entry.baseline is None:
+            orders.append(replace(order, old=tasks, old_probes=probes, old_routes=routes))
+        else:
+            orders.append(_add_baseline(replace(order, new=tasks, routes=routes), entry.baseline))
+    return orders
+
+
+def _is_part_of_site(view: Reader, service: Service) -> bool:
+    """Return whether a service asks for checks, is meant to run, and gets the requests of some route."""
+    if not checks_answers(service.spec.labels) or not _list_live_tasks(view, service):
+        return False
+    owners = (route_owner(view, host, route.path) for route in list_probe_routes(service) for host in route.hosts)
+    return any(owner is not None and owner.id == service.id for owner in owners)
+
+
+def _list_live_tasks(view: Reader, service: Service) -> tuple[str, ...]:
+    return tuple(sorted(task.id for task in view.find(Task, service_id=service.id) if is_live(task)))
+
+
+def _add_baseline(order: AnswerCheckOrder, baseline: Baseline) -> AnswerCheckOrder:
+    recorded = {answer.probe: answer.reply for answer in baseline.answers}
+    old_probes = pair_probes(order.probes, list(recorded))
+    replies = tuple(replace(recorded[old], probe=index) for index, old in enumerate(old_probes) if old is not None)
+    return replace(order, old_probes=old_probes, baseline=replies)
 
 
 def _matters(view: Reader, change: Change) -> bool:
     versions = [one for one in (change.old, change.new) if one is not None]
+    if change.kind is Deployment:
+        return any(entry.site is not None for entry in versions)
+    sites = {entry.stack for entry in view.find(Deployment, probed="yes")}
+    labels = versions[0].spec.labels if change.kind is Service else versions[0].service_labels
+    if labels.get(STACK) in sites:
+        return True
     if change.kind is Service:
         return any(map(is_being_checked, versions))
     service = view.get(Service, versions[0].service_id)
     return any(task.standby for task in versions) or (service is not None and is_being_checked(service))
 
 
-FEED = Feed(kinds=(Service, Task), compute=compute_orders, matters=_matters)
+FEED = Feed(kinds=(Service, Task, Deployment), compute=compute_orders, matters=_matters)

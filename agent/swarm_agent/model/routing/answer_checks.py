@@ -1,15 +1,17 @@
 """What the leader and the routers tell each other about the *answer check* of a new version.
 
-The leader names the tasks to probe, and those that must get no visitors. Routers report only what they have seen, as
-numbers. The leader decides (manager/orchestrator/answer_checks.py).
+The leader names the tasks to probe, and those that must get no visitors. Routers report what they have seen.
+The leader decides (manager/orchestrator/verdicts.py). An agent of level 6 ignores the fields of level 7.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+import enum
+from collections.abc import Mapping, Sequence
 from typing import Annotated
 
 import msgspec
+from msgspec.structs import replace
 
 from swarm_agent.model import levels
 from swarm_agent.model.base import Object
@@ -19,13 +21,22 @@ from swarm_agent.model.service.extensions import ANSWER_CHECK, answer_check, fol
 from swarm_agent.model.specs import ServiceSpec
 
 from .route_messages import TaskListener
-from .routes import HOST, routing
+from .routes import HOST, DeclaredRoute, routing
 
 NO_ANSWER = 0
 """The status of a probe that got no connection, no valid answer, or none in time."""
 IN_A_ROW = 3
 """Failed probes in a row after which a version counts as failing."""
 PROBE_TIMEOUT = 10  # seconds
+STARTING = (NO_ANSWER, 502, 503, 504)
+"""What a server answers while its application starts."""
+ENOUGH = 5
+"""Probes of a first look. After a failure, it takes this many good answers, and two more for each failure."""
+WINDOW = 40
+"""The latest probes that count."""
+ANY_TASK = ""
+"""In place of a task's id: a site check probes a service's tasks in turn, as visitors reach them."""
+LONGEST_PATH = 100  # characters of a redirect's target in a report
 
 Count = Annotated[int, msgspec.Meta(ge=0, le=2**48)]
 
@@ -39,32 +50,35 @@ class TaskProbe(Object, frozen=True):
     prefix: str = ""
     named: bool = False  # the user has chosen the path
 
+    @property
+    def visible_path(self) -> str:
+        """The path as a visitor asks for it."""
+        return self.prefix if self.prefix and self.path == "/" else self.prefix + self.path
 
-class AnswerCheckOrder(Object, frozen=True):
-    """The order to probe the `new` tasks of a service. With `counts`, the router also counts the visitors' requests,
-    and repeats the probes that have passed."""
-
-    id: str
-    service_id: str
-    probes: tuple[TaskProbe, ...] = ()
-    new: tuple[str, ...] = ()
-    old: tuple[str, ...] = ()
-    counts: bool = False
+    @property
+    def url(self) -> str:
+        return self.host + self.visible_path
 
 
-class ProbeReply(Object, frozen=True):
-    """The last answer to the probe with this index. A task has failed it `failures` times in a row, for `seconds`."""
+class ProbeRoute(Object, frozen=True):
+    """A route that a redirect may lead to. Without a `listener` or a `redirect` of its own, the probe ends there."""
 
-    probe: Count
-    status: Annotated[int, msgspec.Meta(ge=0, le=999)]
-    failures: Count = 0
-    seconds: Count = 0
-    port: Count = 0
-    has_passed: bool = False  # now or earlier
+    hosts: tuple[str, ...]
+    path: str
+    listener: TaskListener | None = None
+    prefix: str = ""
+    redirect: str = ""
+
+
+class Flaw(enum.StrEnum):
+    """Why an answer is a failure, whatever its status."""
+
+    LOOP = "loop"
+    TRUNCATED = "truncated"
 
 
 class Tally(Object, frozen=True):
-    """Visitors' requests, and how many of them got status 5xx or no valid answer."""
+    """Requests, and how many of them have failed."""
 
     requests: Count = 0
     failed: Count = 0
@@ -90,6 +104,61 @@ class Silence(Object, frozen=True):
     def __add__(self, other: Silence) -> Silence:
         return Silence(self.sent + other.sent, self.unanswered + other.unanswered, self.abandoned + other.abandoned)
 
+    def __sub__(self, other: Silence) -> Silence:
+        growth = (self.sent - other.sent, self.unanswered - other.unanswered, self.abandoned - other.abandoned)
+        return Silence(*(max(count, 0) for count in growth))
+
+
+class ProbeReply(Object, frozen=True):
+    """The last answer to the probe with this index. A task has failed it `failures` times in a row, for `seconds`."""
+
+    probe: Count
+    status: Annotated[int, msgspec.Meta(ge=0, le=999)]
+    failures: Count = 0
+    seconds: Count = 0
+    port: Count = 0
+    has_passed: bool = False  # now or earlier
+    # From level 7 on:
+    tally: Tally = Tally()  # of the latest probes, without a new version's warm-up
+    overdue: bool = False  # the next answer takes unusually long
+    flaw: Flaw | None = None
+    led_to: Annotated[str, msgspec.Meta(max_length=LONGEST_PATH)] = ""  # the path at the end of redirects
+
+    @property
+    def is_convincing(self) -> bool:
+        """Whether the last answer is good, and the good answers outweigh the failures."""
+        good, failed = self.tally.requests - self.tally.failed, self.tally.failed
+        return not self.failures and (not failed or good >= ENOUGH + 2 * failed)
+
+    @property
+    def is_surveyed(self) -> bool:
+        """Whether an old version has shown how it answers: well, badly, or now and then."""
+        if self.failures:
+            return self.failures >= IN_A_ROW
+        return not self.tally.failed or self.tally.requests >= ENOUGH
+
+    @property
+    def is_starting(self) -> bool:
+        return self.status in STARTING and not self.has_passed
+
+
+class AnswerCheckOrder(Object, frozen=True):
+    """The order to probe the `new` tasks of a service. With `counts`, the router also counts the visitors' requests,
+    and repeats the probes that have passed."""
+
+    id: str
+    service_id: str
+    probes: tuple[TaskProbe, ...] = ()
+    new: tuple[str, ...] = ()
+    old: tuple[str, ...] = ()
+    counts: bool = False
+    # From level 7 on:
+    old_probes: tuple[TaskProbe | None, ...] = ()  # the old version's counterpart of each probe
+    routes: tuple[ProbeRoute, ...] = ()
+    old_routes: tuple[ProbeRoute, ...] = ()
+    of_site: bool = False  # the tasks are `old` before the deployment, and `new` after it
+    baseline: tuple[ProbeReply, ...] = ()  # the replies to `old_probes`, if they were recorded earlier
+
 
 class AnswerFindings(Object, frozen=True):
     """What routers have seen in one check."""
@@ -103,6 +172,7 @@ class AnswerFindings(Object, frozen=True):
     burst: Tally = Tally()  # the worst few seconds of `new`, without the excused failures
     new_silence: Silence = Silence()
     old_silence: Silence = Silence()  # at the check's start
+    counted: bool = False  # the counters have been read; from level 7 on
 
 
 class AnswerCheckOrders(SessionMessage, frozen=True, tag="trials"):
@@ -129,6 +199,24 @@ class AnswerReport(SessionMessage, frozen=True, tag="trial-report"):
 def is_failure(status: int) -> bool:
     """Return whether a probe's status is a failure. With 501, a server that works says that it has no GET."""
     return status == NO_ANSWER or (status >= 500 and status != 501)
+
+
+def is_new_refusal(probe: TaskProbe, status: int, old_probe: TaskProbe, old: ProbeReply) -> bool:
+    """Return whether a 4xx status is a failure. Others may be meant: a new login, or a page that an API has dropped."""
+    if not 400 <= status < 500 or not old.has_passed or status in (old.status, 429):  # probes may meet a rate limit
+        return False
+    if status == 400:
+        return True
+    if probe.named and probe.path == old_probe.path:
+        return old.status < 300
+    sent, sent_before = ((one.host, one.path, one.listener.port) for one in (probe, old_probe))
+    return status == 404 and old.status < 400 and sent != sent_before
+
+
+def is_excuse(probe: TaskProbe, status: int, old_probe: TaskProbe | None, old: ProbeReply) -> bool:
+    """Return whether the old version fails the same path. No answer at all is worse than a broken page."""
+    is_same_path = old_probe is not None and old_probe.visible_path == probe.visible_path
+    return is_same_path and old.failures >= IN_A_ROW and (status != NO_ANSWER or old.status == NO_ANSWER)
 
 
 def checks_answers(labels: Mapping[str, str]) -> bool:
@@ -185,9 +273,52 @@ def list_probes(service: Service) -> tuple[TaskProbe, ...]:
         paths = [(route, choice) for route in routes[:1]]
     probes: dict[tuple[str, str], TaskProbe] = {}
     for route, path in paths:
-        listener = TaskListener(service.id, service.spec.name, route.listener, route.port, route.protocol)
+        listener = _make_listener(service, route)
         host = min(route.hosts, key=lambda name: name.startswith("*")).replace("*", "www")
         probes.setdefault(
             (route.listener, path), TaskProbe(listener, host, path, route.stripped_prefix, choice != "on")
         )
     return tuple(probes.values())
+
+
+def _make_listener(service: Service, route: DeclaredRoute) -> TaskListener:
+    return TaskListener(service.id, service.spec.name, route.listener, route.port, route.protocol)
+
+
+def list_probe_routes(service: Service) -> list[ProbeRoute]:
+    """Return a service's routes for probes that follow redirects."""
+    wanted, found = routing(service.spec.labels), []
+    for route in wanted.routes if wanted else ():
+        is_open = route.rules.needs_tasks and route.protocol != "h2c" and route.rules.forward_auth is None
+        listener = _make_listener(service, route) if is_open else None
+        found.append(ProbeRoute(route.hosts, route.path, listener, route.stripped_prefix, route.rules.redirect))
+    return found
+
+
+def pair_probes(probes: Sequence[TaskProbe], earlier: Sequence[TaskProbe]) -> tuple[TaskProbe | None, ...]:
+    """Return the earlier probe that each probe is compared with: that of the same URL, or else one of the same listener
+    that a changed label has replaced. An added route has none."""
+    by_url, urls = {old.url: old for old in earlier}, {probe.url for probe in probes}
+    replaced = [old for old in earlier if old.url not in urls]
+
+    def find_replaced(probe: TaskProbe) -> TaskProbe | None:
+        own = (old for old in replaced if old.listener.key == probe.listener.key)
+        return min(own, key=lambda old: old.visible_path != probe.visible_path, default=None)
+
+    return tuple(probe if probe in earlier else by_url.get(probe.url) or find_replaced(probe) for probe in probes)
+
+
+def recall_old_version(service: Service) -> Service:
+    """Return the service with the route settings of its old tasks."""
+    spec = service.previous_spec
+    if spec is None or HOST not in spec.labels:
+        return service
+    if not checks_answers(spec.labels):
+        spec = replace(spec, labels=spec.labels | {ANSWER_CHECK: answer_check(service.spec.labels)})
+    return replace(service, spec=spec)
+
+
+def list_old_probes(service: Service, level: int) -> tuple[TaskProbe | None, ...]:
+    """Return what the old tasks are asked for each of `list_probes`. A router of level 6 asks both versions alike."""
+    probes = list_probes(service)
+    return pair_probes(probes, list_probes(recall_old_version(service))) if level >= levels.V0_9 else probes

@@ -3,6 +3,7 @@
     GET    /swarm-agent/v1/deployments?stack=NAME    the history, oldest first
     POST   /swarm-agent/v1/deployments               Beginning; the answer is the new Deployment
     POST   /swarm-agent/v1/deployments/ID/backups    DeploymentBackup, when its job has begun and when it has ended
+    POST   /swarm-agent/v1/deployments/ID/site       SiteQuestion; the answer is a SiteResult (site_checks.py)
     POST   /swarm-agent/v1/deployments/ID/end        Ending
     GET    /swarm-agent/v1/deployments/ID/services   its KeptServices
     DELETE /swarm-agent/v1/deployments?stack=NAME    forgets the history
@@ -19,9 +20,11 @@ from typing import ClassVar
 
 from swarm_agent.model.backup.backups import Snapshot
 from swarm_agent.model.base import Object, always
-from swarm_agent.model.objects import Config, Secret, Stored
+from swarm_agent.model.objects import CheckState, Config, Secret, Stored
 from swarm_agent.model.requests import NetworkCreateRequest
 from swarm_agent.model.specs import ServiceSpec
+
+from .site_checks import Baseline, SiteCheck
 
 KEPT = 5  # successful deployments of a stack that can be restored
 LISTED = 50  # deployments in a stack's history
@@ -90,8 +93,15 @@ class Deployment(Stored, frozen=True):
     lineage: CommitLineage | None = None  # from level 5 on
     backups: list[DeploymentBackup] = []  # from level 5 on
     inputs: DeploymentInputs | None = None  # from level 6 on
-    evidence: dict[str, str] = {}  # by service: what its check of answers has seen; from level 6 on
+    evidence: dict[str, str] = {}  # by service, or for the site: what its check of answers has seen; from level 6 on
     allowed: dict[str, str] = {}  # the fact of each waived finding, by KIND:SUBJECT; from level 7 on
+    baseline: Baseline | None = None  # after the end, only if the next entry is to take it; from level 7 on
+    site: SiteCheck | None = None  # while it runs; from level 7 on
+
+    @property
+    def is_probed(self) -> bool:
+        """Whether the routers are to probe the stack's routes."""
+        return self.site is not None and self.site.result.state is not CheckState.FAILED
 
 
 class KeptBlob(Object, frozen=True):

@@ -1,0 +1,217 @@
+"""Runs the site checks of deployments, by the rules of orchestrator/verdicts.py.
+
+A client's question is stored in its `Deployment`, from which the routers get their orders (answer_check_orders.py).
+Each poll judges their latest findings. Only timers are in memory, so a new leader continues a check and waits anew.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from functools import partial
+
+from msgspec.structs import replace
+
+from swarm_agent.manager import history
+from swarm_agent.manager.control import levels
+from swarm_agent.manager.feeds import HostReports
+from swarm_agent.manager.orchestrator import verdicts
+from swarm_agent.manager.orchestrator.verdicts import LONGER_WATCH, ROUTER_WAIT, Judgement, Verdict
+from swarm_agent.manager.predicates import serving_routers
+from swarm_agent.manager.reconcile.single_loop import SingleLoop
+from swarm_agent.model.errors import Conflict
+from swarm_agent.model.levels import V0_9
+from swarm_agent.model.objects import CheckState
+from swarm_agent.model.routing.answer_checks import (
+    ANY_TASK,
+    IN_A_ROW,
+    PROBE_TIMEOUT,
+    AnswerCheckOrder,
+    AnswerFindings,
+    AnswerReport,
+)
+from swarm_agent.model.routing.router_state import RouterState
+from swarm_agent.model.stack.deployments import Deployment
+from swarm_agent.model.stack.site_checks import Baseline, RecordedAnswer, SiteCheck, SitePhase, SiteQuestion, SiteResult
+from swarm_agent.store.store import Store
+from swarm_agent.store.tx import Tx
+from swarm_agent.store.view import Reader
+
+from .answer_check_orders import list_site_orders
+from .table import route_table
+
+LOOKS, PAUSE = 6, 0.05  # at the findings for a new question, and seconds between them
+BASELINE_WAIT = PROBE_TIMEOUT + 2  # seconds
+UNDECIDED = 60  # seconds beyond the time to start, after which a check without a verdict fails
+ABANDONED = 60  # seconds without a poll, after which the routers stop probing
+NOTE_PERIOD = 2  # seconds between two writes that change only the evidence
+
+_PASSED = SiteResult(state=CheckState.PASSED)
+
+
+def _now() -> float:
+    return asyncio.get_running_loop().time()
+
+
+@dataclass(slots=True)
+class _Times:
+    """When a check was last polled, last stored, and last had a verdict (or began)."""
+
+    polled: float = field(default_factory=_now)
+    noted: float = field(default_factory=_now)
+    decided: float = field(default_factory=_now)
+    longest_wait: float = 0.0  # seconds without a verdict; a wait that has run out does not begin again
+
+
+class SiteChecks(SingleLoop):
+    """Answers the clients' polls. As a loop, it ends the checks whose clients are gone."""
+
+    NAME = "site-checks"
+
+    def __init__(self, store: Store, reports: HostReports) -> None:
+        super().__init__(store, every=ABANDONED)
+        self._reports = reports
+        self._times: dict[str, _Times] = {}
+
+    async def reconcile(self) -> None:
+        checked = self._store.view().find(Deployment, probed="yes")
+        self._times = {entry.id: self._times.get(entry.id, _Times()) for entry in checked}
+        for entry in checked:
+            if _now() - self._times[entry.id].polled >= ABANDONED:
+                await self._store.update(partial(_end_check, id_=entry.id))
+
+    async def ask(self, store: Store, id_: str, question: SiteQuestion) -> SiteResult:
+        """Answer one poll. `store` has the caller's rights. Raises NotFound, Conflict, FailedPrecondition."""
+        levels.require(self._store.view(), V0_9, "the check of a site")
+        entry = history.find_running(await store.read(), id_)
+        if question.phase is SitePhase.BEFORE and entry.baseline is not None:
+            return _PASSED
+        if entry.site is None or entry.site.question != question:
+            await store.update(partial(_begin_check, id_=id_, question=question))
+            self._times[id_] = _Times()
+            for _look in range(LOOKS):
+                if (result := await self._look(store, id_, question)).state is not CheckState.CHECKING:
+                    return result
+                await asyncio.sleep(PAUSE)
+        return await self._look(store, id_, question)
+
+    async def _look(self, store: Store, id_: str, question: SiteQuestion) -> SiteResult:
+        view, times = self._store.view(), self._times.setdefault(id_, _Times())
+        entry = history.find_running(view, id_)
+        if entry.site is None or entry.site.question != question:  # another poll has overtaken this one
+            return SiteResult()
+        if (noted := entry.site.result).state is CheckState.FAILED:
+            return noted
+        times.polled = _now()
+        times.longest_wait = max(times.longest_wait, _now() - times.decided)
+        site = _Site(view, entry, self._reports, times.longest_wait)
+        if question.phase is SitePhase.BEFORE:
+            if (baseline := site.make_baseline()) is None:
+                return SiteResult()
+            await store.update(partial(_note_baseline, id_=id_, baseline=baseline))
+            return _PASSED
+        result = site.judge()
+        if result.state is not CheckState.CHECKING:
+            times.decided = _now()
+        if result.state is not noted.state or (result != noted and _now() - times.noted >= NOTE_PERIOD):
+            times.noted = _now()
+            await store.update(partial(_note_result, id_=id_, check=SiteCheck(question, result)))
+        return result
+
+
+def _begin_check(tx: Tx, id_: str, question: SiteQuestion) -> None:
+    entry = history.find_running(tx, id_)
+    if question.phase is SitePhase.AFTER and entry.baseline is None:
+        raise Conflict(f'deployment {entry.number} of {entry.stack} has no baseline; finish the phase "before" first')
+    if entry.site is not None and question.round < entry.site.question.round:
+        raise Conflict(f"the check of the site is already in round {entry.site.question.round}")
+    tx.update(replace(entry, site=SiteCheck(question)))
+
+
+def _end_check(tx: Tx, id_: str) -> None:
+    tx.update(replace(history.find(tx, id_), site=None))
+
+
+def _note_baseline(tx: Tx, id_: str, baseline: Baseline) -> None:
+    if (entry := history.find_running(tx, id_)).baseline is None:
+        tx.update(replace(entry, baseline=baseline, site=None))
+
+
+def _note_result(tx: Tx, id_: str, check: SiteCheck) -> None:
+    entry = history.find_running(tx, id_)
+    if entry.site is not None and entry.site.question == check.question:
+        subject = "the site afterwards" if check.question.round else "the site"
+        evidence = {subject: check.result.evidence} if check.result.evidence else {}
+        tx.update(replace(entry, site=check, evidence=entry.evidence | evidence))
+
+
+class _Site:
+    """One look at a site's findings (pure). `waited`: the seconds for which the check has had no verdict."""
+
+    def __init__(self, view: Reader, entry: Deployment, reports: HostReports, waited: float) -> None:
+        self._view, self._entry, self._waited = view, entry, waited
+        routers, latest = serving_routers(view), reports.latest(AnswerReport)
+        self._reports = {node.id: latest[node.id] for node in routers if node.id in latest}
+        self._orders = list_site_orders(view, entry) if routers else []
+
+    def make_baseline(self) -> Baseline | None:
+        """Return what the site answers now; None if the routers need more time."""
+        answers, visitors = [], {}
+        for order in self._orders:
+            findings = self._merge_findings(order)
+            is_known = findings.counted and verdicts.knows_old_version(findings, order.old_probes)
+            if not is_known and self._waited < BASELINE_WAIT:
+                return None
+            for index, probe in enumerate(order.probes):
+                if reply := verdicts.pick_old_reply(findings, index):
+                    # A page that hangs has had the time for only one failure.
+                    answers.append(RecordedAnswer(probe, replace(reply, failures=IN_A_ROW if reply.failures else 0)))
+            visitors[order.service_id] = replace(findings, replies={}, old_replies=[])
+        return Baseline(answers, visitors)
+
+    def judge(self) -> SiteResult:
+        """Compare the site with its baseline."""
+        if not self._orders:
+            return _PASSED
+        services = history.services_of(self._view, self._entry.stack)
+        start_seconds = max(map(verdicts.read_start_seconds, services))  # any of them may stand behind a route
+        unheard = Verdict.OPEN if self._waited < ROUTER_WAIT else Verdict.ODD
+        judgements = list(self._judge_routes(start_seconds, unheard))
+        judgements += self._judge_visitors()
+        if not self._is_table_served():
+            judgements.append(Judgement(unheard, "not all routers serve the current routes"))
+        verdict, evidence = verdicts.summarize(judgements)
+        if verdict is Verdict.OPEN and self._waited < start_seconds + UNDECIDED:
+            return SiteResult(evidence=evidence)
+        if verdict >= Verdict.OPEN:
+            return SiteResult(state=CheckState.FAILED, evidence=verdicts.add_remedy(evidence))
+        return SiteResult(state=CheckState.PASSED, evidence=evidence, doubtful=verdict is not Verdict.GOOD)
+
+    def _judge_routes(self, start_seconds: float, unheard: Verdict) -> Iterator[Judgement]:
+        for order in self._orders:
+            findings = replace(self._merge_findings(order), old_replies=list(order.baseline))
+            yield from verdicts.judge_probes(findings, order.probes, order.old_probes, ANY_TASK, start_seconds, unheard)
+
+    def _judge_visitors(self) -> Iterator[Judgement]:
+        """A service with new tasks has its own check, which judges its visitors."""
+        recorded = (self._entry.baseline or Baseline()).visitors
+        services = {service.id: service for service in history.services_of(self._view, self._entry.stack)}
+        for order in self._orders:
+            service, usual = services[order.service_id], recorded.get(order.service_id)
+            if usual is None or history.find_own_check(service, self._entry):
+                continue
+            findings = self._merge_findings(order)
+            findings = replace(findings, before=usual.before, old=usual.old, old_silence=usual.old_silence)
+            verdict, evidence = verdicts.judge_traffic(findings, is_final=self._waited >= LONGER_WATCH)
+            if findings.new.requests or verdict is not Verdict.GOOD:
+                yield Judgement(verdict, f"{service.spec.name}: {evidence}")
+
+    def _merge_findings(self, order: AnswerCheckOrder) -> AnswerFindings:
+        reports = self._reports.values()
+        return verdicts.merge_findings([report.findings.get(order.id, AnswerFindings()) for report in reports])
+
+    def _is_table_served(self) -> bool:
+        table = route_table(self._view)
+        states = (self._view.get(RouterState, node_id) for node_id in self._reports)
+        return table is None or all(state is not None and state.report.digest == table.digest for state in states)

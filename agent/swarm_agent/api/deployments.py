@@ -73,14 +73,14 @@ async def end(context: Context) -> Response:
     ending = context.request.json(Ending)
     if ending.allowed:
         await context.store.update(lambda tx: history.note_allowed(tx, context.term, ending.allowed))
-    return json_response(await _finish(context.store, context.term, ending.result))
+    return json_response(await _finish(context.store, context.term, ending.result, ending.whole))
 
 
-async def _finish(store: Store, id_: str, result: DeploymentResult) -> Deployment:
+async def _finish(store: Store, id_: str, result: DeploymentResult, whole: bool = False) -> Deployment:
     view = await store.read()
     services = history.services_of(view, history.find(view, id_).stack) if result in history.RESTORABLE else []
     await asyncio.gather(*(store.update(partial(history.keep, id_, service)) for service in services))
-    return await store.update(lambda tx: history.finish(tx, id_, result))
+    return await store.update(lambda tx: history.finish(tx, id_, result, whole))
 
 
 async def forget(context: Context) -> Response:

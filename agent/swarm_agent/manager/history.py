@@ -227,11 +227,12 @@ def _request_for(spec: NetworkSpec) -> NetworkCreateRequest:
     )
 
 
-def finish(tx: Tx, id_: str, result: DeploymentResult) -> Deployment:
+def finish(tx: Tx, id_: str, result: DeploymentResult, whole: bool = False) -> Deployment:
     """A deployment that repeats the one before takes its place among the kept ones. Raises NotFound, Conflict."""
     if result is DeploymentResult.RUNNING:
         raise BadRequest("running is not a valid final result of a deployment")
-    ended = replace(find_running(tx, id_), result=result)
+    whole = whole and result not in RESTORABLE and levels.current(tx) >= V0_9
+    ended = replace(find_running(tx, id_), result=result, whole=whole)
     ended = replace(ended, baseline=_hand_on_baseline(ended), site=None)
     if levels.current(tx) >= V0_8:
         ended = replace(ended, evidence=_collect_evidence(tx, ended) | ended.evidence)

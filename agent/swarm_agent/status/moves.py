@@ -8,14 +8,13 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
-from swarm_agent.model import times
 from swarm_agent.model.objects import Config
 from swarm_agent.store.view import Reader
 
+from .releases import is_locked
 from .schema import Problem
 
 _RECORD = re.compile(r"(.+)\.move-\d+")
-_LOCK_EXPIRY = 30 * times.SECOND
 
 
 def find_problems(view: Reader, now: int) -> Iterator[Problem]:
@@ -25,8 +24,7 @@ def find_problems(view: Reader, now: int) -> Iterator[Problem]:
         if not config.spec.labels and (found := _RECORD.fullmatch(config.spec.name)):
             records.setdefault(found[1], []).append(config.spec.name)
     for stack, names in records.items():
-        locks = view.find(Config, name=f"{stack}.deploy-lock")
-        if any(now - times.parse_rfc3339(lock.updated_at) < _LOCK_EXPIRY for lock in locks):
+        if is_locked(view, stack, now):
             continue
         yield Problem(
             kind="cluster",

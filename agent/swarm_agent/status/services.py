@@ -49,6 +49,7 @@ from swarm_client.rules.folders import is_in_scratch
 from swarm_client.rules.words import format_count
 
 from .jobs import find_job_problem
+from .releases import name_suspect
 from .schema import Port, Problem, ServiceRow, TaskBlock, UpdateState
 
 STABLE_PERIOD = 30 * SECOND
@@ -115,6 +116,9 @@ def summarize(view: Reader, service: Service, now: int) -> ServiceSummary:
     text, reason = find_job_problem(view, service, live) or (text, reason)
     if not text and failed is not None and (until := _warns_of_memory_until(service, failed)) > now:
         text, reason, steady = "a task ran out of memory", describe_failure(failed), until
+    has_crashed = failed is not None and failed.spec == service.spec.task_template
+    if text and has_crashed and (suspect := name_suspect(view, service, now)):
+        reason = "; ".join(filter(None, (reason, suspect)))
     if not text and (until := _repeats_until(service, tasks)) > now:
         text, reason, steady = "it exits and restarts repeatedly", REPEATS, until
     if not text and (files := _doomed_files(service, live)):

@@ -18,7 +18,7 @@ from swarm_agent.model.stack.deployments import Deployment
 from swarm_agent.store.view import Change, Reader
 from swarm_client.rules.words import format_count
 
-from . import access_keys, disks, encryption, faults, floating, images, moves, receivers, stalls
+from . import access_keys, disks, encryption, faults, floating, images, moves, receivers, releases, stalls
 from .activity import describe_activities, judge_activity
 from .deployments import deployments_of
 from .events import rows_of_event, rows_of_node, rows_of_tasks
@@ -64,11 +64,11 @@ class OverviewTracker:
         past = [row for event in history for row in rows_of_event(event)] + rows_of_tasks(view, view.all(Task))
         past += [row for node in view.all(Node) for row in rows_of_node(node)]
         self._events.extend(sorted(past, key=lambda row: row.time))
-        self._refresh_deployments(view, view.all(Deployment))
         yield from self.load_summary(view, now=now, has_leader=has_leader)
 
     def load_summary(self, view: Reader, *, now: int, has_leader: bool) -> Iterator[None]:
         """The part of `load` that finds the problems."""
+        self._refresh_deployments(view, view.all(Deployment))
         self._refresh_nodes(view, [node.id for node in view.all(Node)], now)
         ids = [service.id for service in view.all(Service)]
         for start in range(0, len(ids), BATCH_SIZE):
@@ -197,6 +197,8 @@ class OverviewTracker:
         problems += encryption.problems(view)
         problems += access_keys.find_problems(view, now)
         problems += moves.find_problems(view, now)
+        newest = (list(rows.values())[-1] for rows in self._deployments.groups.values())
+        problems += releases.find_problems(view, newest, now)
         problems.sort(key=lambda one: (one.severity != "bad", _RANKS.get(one.kind, 0), one.name))
         busy = sum(service.busy for service in services)
         state = problems[0].severity if problems else "busy" if busy else "ok"

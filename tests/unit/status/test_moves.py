@@ -6,7 +6,7 @@ from swarm_agent.model import times
 from swarm_agent.model.objects import Config
 from swarm_agent.model.specs import ConfigSpec
 from swarm_agent.status import moves
-from swarm_client.deploy.rollout.lock import name_lock
+from swarm_client.rules.locks import name_lock
 from tests.unit.status.test_tracker import World
 
 

@@ -88,6 +88,7 @@ class Deployment(Stored, frozen=True):
     result: DeploymentResult = always(lambda: DeploymentResult.RUNNING)
     restores: int = always(int)  # of a rollback: the deployment's number
     kept: bool = always(bool)
+    whole: bool = False  # it has not succeeded, but has left no mix of two releases; from level 7 on
     images: list[str] = always(list)  # that its services need, while it is kept
     source: ProjectSource | None = None  # from level 5 on
     lineage: CommitLineage | None = None  # from level 5 on
@@ -145,6 +146,7 @@ class Beginning(Object, frozen=True):
 
 class Ending(Object, frozen=True):
     result: DeploymentResult = DeploymentResult.FAILED
+    whole: bool = False
     allowed: dict[str, str] = {}  # a plan after the builds may have more findings
 
 

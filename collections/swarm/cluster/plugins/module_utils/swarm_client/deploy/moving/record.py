@@ -13,7 +13,7 @@ from ...api.answers import Json
 from ...api.client import Client, by_name
 from ...api.failover import write_once
 from ...resources.patch import labels_of
-from ..rollout.lock import name_lock
+from ...rules.locks import name_lock
 from .project import Project
 
 _NETWORK_FIELDS = ("Name", "Driver", "EnableIPv6", "IPAM", "Internal", "Attachable", "Options", "Labels")

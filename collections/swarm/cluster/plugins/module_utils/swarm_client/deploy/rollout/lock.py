@@ -9,7 +9,6 @@ from __future__ import annotations
 import base64
 import contextlib
 import getpass
-import hashlib
 import os
 import socket
 import threading
@@ -21,6 +20,7 @@ from ...api.client import Client
 from ...api.errors import ApiError, ClientError
 from ...api.failover import write_once
 from ...resources.patch import labels_of
+from ...rules.locks import name_lock
 
 EXPIRY, RENEWAL, POLL = 30.0, 5.0, 0.5  # seconds
 HOLDER = "swarm.deploy.holder"
@@ -33,13 +33,6 @@ def identify_user() -> str:
     except (KeyError, OSError):  # a container's user may have no name
         user = str(os.getuid())
     return f"{user}@{socket.gethostname()}"
-
-
-def name_lock(stack: str) -> str:
-    """Return the name of a stack's lock. A config's name has up to 64 characters, so a long one ends in a hash."""
-    if len(stack) > 52:
-        stack = f"{stack[:35]}.{hashlib.sha256(stack.encode()).hexdigest()[:16]}"
-    return f"{stack}.deploy-lock"
 
 
 class Lock:

@@ -72,6 +72,7 @@ class Output:
 
     def line(self, text: str) -> None:
         """Print one line."""
+        self._drawn = 0  # the services are drawn anew below it
         self._print(self._out, text)
 
     def log(self, prefix: str, colour: str, text: str) -> None:
@@ -132,6 +133,7 @@ class Output:
 
     def _redraw(self, statuses: dict[str, Status], width: int, seconds: float, columns: int) -> None:
         self._out.write(f"\x1b[{self._drawn}F" if self._drawn else "")
+        self._out.write("\x1b[J" if len(statuses) < self._drawn else "")
         for name, status in statuses.items():
             mark, colour = _MARKS.get(status.state, (_SPINNER[int(seconds * 6) % len(_SPINNER)], ""))
             line = f"{mark} {name:{width}}  {' '.join(harmless(status.text).split())}"

@@ -4,30 +4,33 @@ from __future__ import annotations
 
 import argparse
 from collections.abc import Iterator
-from dataclasses import replace
 from functools import partial
 
 from swarm_cli.arguments import Commands, add_allow, add_timeout, add_verb, positive
 from swarm_cli.output import Output
 from swarm_cli.session import Session
 from swarm_client.api.answers import Json
-from swarm_client.deploy.changes import NO_IMAGE, Plan
-from swarm_client.deploy.checking import ask_cluster, find_contested_names
+from swarm_client.deploy.changes import NO_IMAGE, NOT_APPLIED, Plan
+from swarm_client.deploy.checking import ask_cluster
 from swarm_client.deploy.checks import comebacks, databases, hosts_in_use, uploads
-from swarm_client.deploy.checks.variables import review_rollback
-from swarm_client.deploy.data import folder_reading, merges, new_volumes
+from swarm_client.deploy.checks.variables import OLD_VALUE
+from swarm_client.deploy.data import folder_reading, new_volumes
 from swarm_client.deploy.data.backup_plans import advise_data_restore
 from swarm_client.deploy.desired import prefix_service
 from swarm_client.deploy.image.images import is_available
 from swarm_client.deploy.image.spares import await_spares
+from swarm_client.deploy.kept import as_deployed
+from swarm_client.deploy.plan.staying import find_staying
 from swarm_client.deploy.reading import add_survey
-from swarm_client.deploy.rollback import choose_deployment, plan_rollback
+from swarm_client.deploy.returning import describe_staying, prepare_rollback
+from swarm_client.deploy.rollback import choose_deployment
 from swarm_client.deploy.rollout.fetching import pull_to_manager
 from swarm_client.deploy.rollout.lock import identify_user
 from swarm_client.deploy.run import await_urls
 from swarm_client.deploy.state import list_folder_images
 from swarm_client.project.inputs import identify_checkout
 from swarm_client.project.plan_text import format_addresses, format_plan
+from swarm_client.resources import history
 from swarm_client.resources.origins import Origin
 from swarm_client.resources.patch import labels_of, read
 from swarm_client.resources.registry_logins import parse_registry
@@ -37,7 +40,6 @@ from swarm_client.resources.stack_variables import list_variables, read_variable
 from swarm_client.rules.findings import Finding
 
 from .changing import Changing
-from .kept import as_deployed
 from .result import Report, add_json, reported
 from .stack import Stack, format_local_time
 
@@ -79,14 +81,12 @@ def _roll_back(session: Session, options: argparse.Namespace, output: Output, re
     outcome = report.outcome = changing.outcome
     report.commit, report.restores = entry.commit, entry.number
     kept = as_deployed(stack.client, changing.state, entry)
-    merged = merges.collect_wanted_versions([it["Spec"] for it in (*kept.values(), *changing.state.services.values())])
-    files = folder_reading.read_volume_files(stack.client, changing.state, merged)
-    state = replace(changing.state, volume_files=files)
-    plan = outcome.plan = plan_rollback(state, kept)
-    if session.manager.uses_key and (contested := find_contested_names(stack.client, stack.name, plan)):
-        plan = outcome.plan = plan_rollback(replace(state, contested_names=contested), kept)
-    variables = read_variables(stack.client, stack.name)
-    review_rollback(plan, variables)
+    is_repair = entry == history.find_last_success(changing.state.history) != changing.state.history[-1]
+    staying = find_staying(changing.state, kept, {}) if is_repair and options.number is None else {}
+    state, plan = prepare_rollback(stack.client, changing.state, kept, session.manager.uses_key, staying)
+    outcome.plan = plan
+    for name, line in zip(staying, describe_staying(staying), strict=True):
+        plan.warn(NOT_APPLIED, name, f"{line}. `swarm rollback {entry.number}` returns it too.")
     data_advice = advise_data_restore(changing.state.history, entry.number, changing.state.volumes, kept, state.level)
     plan.notes += data_advice
     services = changing.services(not options.no_registry_auth)
@@ -102,7 +102,9 @@ def _roll_back(session: Session, options: argparse.Namespace, output: Output, re
     if not plan.errors:
         plan.findings += _missing_images(services, plan)
     listed = list_variables(stack.client, stack.name)
-    plan.findings += comebacks.check_comebacks(changing.state, plan, variables, listed, entry)
+    found = comebacks.check_comebacks(changing.state, plan, read_variables(stack.client, stack.name), listed, entry)
+    # No deployment has succeeded with the new values, so the old ones are those that are known to work.
+    plan.findings += [it.to_warning() if is_repair and it.kind is OLD_VALUE else it for it in found]
     plan.findings += uploads.check_rollback(state, plan, identify_user(), identify_checkout("."))
     changing.settle(plan)
     if options.dry_run:

@@ -15,6 +15,7 @@ from swarm_client.deploy.changes import DeclareService, Plan
 from swarm_client.deploy.checking import ask_cluster
 from swarm_client.deploy.data.backup_plans import list_covered
 from swarm_client.deploy.desired import prefix_service
+from swarm_client.deploy.kept import as_deployed
 from swarm_client.deploy.progress import ENDED, read_grace_seconds
 from swarm_client.deploy.rollout.rolling import POLL
 from swarm_client.deploy.scaling import plan_scale, read_replicas
@@ -23,7 +24,6 @@ from swarm_client.project.plan_text import format_plan
 from swarm_client.resources.patch import read
 
 from .changing import Changing
-from .kept import as_deployed
 from .stack import Stack
 
 

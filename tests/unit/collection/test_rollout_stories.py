@@ -8,6 +8,7 @@ import pytest
 from swarm_client.api.errors import ClientError
 from swarm_client.deploy.changes import DeclareService, Plan
 from swarm_client.deploy.desired import Options
+from swarm_client.deploy.progress import FAILED, READY, WORKING, Status
 from swarm_client.deploy.rollout import rolling
 from swarm_client.deploy.state import State
 from swarm_client.rules.values import SECOND
@@ -66,14 +67,14 @@ class Stage:
     def count_failovers(self):
         return 0
 
-    def deploy(self, needs=(), timeout=60, **scripts):
+    def deploy(self, needs=(), timeout=60, smoke_tests=(), site=None, **scripts):
         self.scripts = scripts
         changes = [DeclareService(name, f"s_{name}", {}, None, {}, {}) for name in scripts]
-        plan = Plan(changes, needs={name: {} for name in scripts} | dict(needs))
+        plan = Plan(changes, needs={name: {} for name in scripts} | dict(needs), smoke_tests=smoke_tests)
         applier = SimpleNamespace(
             apply_change=lambda change: self.sent.update({change.short: self.now}), adopt_volumes=dict
         )
-        rollout = rolling.Rollout(self, State("s"), plan, applier, Options(timeout=timeout))
+        rollout = rolling.Rollout(self, State("s"), plan, applier, Options(timeout=timeout), site=site)
         rollout.run(self.show)
         return rollout
 
@@ -196,3 +197,22 @@ def test_the_old_version_is_no_excuse_after_a_migration_that_may_have_broken_it(
             migrate=lambda _age: make_scene(make_task("job", "complete", "complete"), mode="ReplicatedJob"),
             web=fail_as_the_old_version,
         )
+
+
+@pytest.mark.parametrize(("passes_at", "ends_at"), [(1, 10), (25, 25)])
+def test_the_site_check_overlaps_the_watch_and_must_pass(stage, passes_at, ends_at):
+    site = SimpleNamespace(read_status=lambda: Status(READY if stage.now >= passes_at else WORKING, ""))
+    stage.deploy(site=site, app=run_well)
+    assert stage.now == ends_at
+
+
+def test_a_site_that_fails_late_in_the_watch_quotes_the_changed_service(stage):
+    site = SimpleNamespace(read_status=lambda: Status(READY if stage.now < 9 else FAILED, "/ answered 502"))
+    with pytest.raises(ClientError, match=r"(?s)the site does not work: / answered 502.*the log of new"):
+        stage.deploy(site=site, app=run_well)
+
+
+def test_a_smoke_test_starts_after_the_watch_and_does_not_pass_by_running(stage):
+    with pytest.raises(ClientError, match="smoke test"):
+        stage.deploy({"smoke": {"web": READY}}, smoke_tests=["smoke"], web=run_well, smoke=run_well)
+    assert stage.sent["smoke"] == 10

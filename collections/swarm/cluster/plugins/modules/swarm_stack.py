@@ -15,6 +15,7 @@ description:
     diff mode. The file is read on the controller.
   - Objects get the same names and labels as with Docker, so C(docker stack) and this module can manage the same stack.
   - Waits until all services of the stack are running. The module fails if an update is paused or rolled back.
+    With O(mode=compose), it then rolls back the whole release, except migrations and databases on a new image.
   - One deployment or removal of a stack runs at a time. Another one waits for it.
   - Service settings that the file omits are reset to their defaults. The exception is the number of tasks, which is
     kept if C(deploy.replicas) is omitted.

@@ -199,7 +199,7 @@ _DEPENDENCY = _make_group(
         "`service_completed_successfully` makes the other service a job",
     ),
     required=FLAG,
-    restart=_mark_ignored(FLAG, "running tasks are never restarted for a dependency"),
+    restart=Key(FLAG, "makes a one-shot service a smoke test; running tasks are never restarted for a dependency"),
 )
 _ENV_FILE = Fields(_make_fields(path=PATH, required=FLAG, format=_make_choice("raw")), short.make_key_expander("path"))
 _DEVICE = Fields(_make_fields(source=TEXT, target=TEXT, permissions=TEXT), short.expand_device)

@@ -8,7 +8,7 @@ from typing import Any
 from ..deploy.desired import Step
 from .mounts import is_plain_volume, is_tied_to_host
 from .nodes import Node
-from .order import read_links
+from .order import read_links, to_cluster_name
 
 _KEYS = {
     "CapabilityAdd": "cap_add",
@@ -47,8 +47,11 @@ def make_step(
     plain = [mount["source"] for mount in params["mounts"] if is_plain_volume(mount)]
     fixed = [mount for mount in params["mounts"] if is_tied_to_host(mount) and not is_plain_volume(mount)]
     tied = bool(params.get("devices") or fixed or set(local) - set(plain))
+    followed = [to_cluster_name(name) for name, entry in service["depends_on"].items() if entry.get("restart")]
     return Step(
         after=after,
+        restarts_with=[short for short in followed if short in after],
+        failure_action=service["deploy"]["update_config"].get("failure_action", ""),
         build=build,
         pull=service.get("pull_policy", "").startswith(("always", "daily", "weekly", "every_", "refresh")),
         links=read_links(service),

@@ -80,6 +80,7 @@ class Repeat(enum.Enum):
     FAILED = enum.auto()
     STOPPED = enum.auto()
     NEW_DATA = enum.auto()
+    SMOKE_TEST = enum.auto()
 
 
 @dataclass(frozen=True)
@@ -132,6 +133,7 @@ class Plan:
 
     changes: list[Change] = field(default_factory=list)
     needs: dict[str, dict[str, str]] = field(default_factory=dict)  # each service in order, with what it waits for
+    smoke_tests: list[str] = field(default_factory=list)
     volumes: set[str] = field(default_factory=set)  # the managed ones
     adoptions: dict[str, str] = field(default_factory=dict)  # the host of each volume that becomes managed
     new_data: list[ProjectFolder] = field(default_factory=list)

@@ -53,6 +53,8 @@ class Step(TypedDict):
     volumes: list[str]  # those that the cluster can manage
     external: list[str]  # the volumes that the project does not define
     local: list[str]  # what it shares only with tasks on its host: paths, volumes and the host's network
+    restarts_with: NotRequired[list[str]]  # its dependencies with `restart: true`
+    failure_action: NotRequired[str]  # only if the file states it
     addressed_ports: NotRequired[list[int]]  # the targets of the ports whose address the file names
     blank_env_files: NotRequired[dict[str, str]]  # a message for each env file that has no text
     replaced_env_files: NotRequired[dict[str, str]]  # the same for each missing one that has been imported

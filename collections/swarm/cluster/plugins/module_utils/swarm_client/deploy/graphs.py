@@ -14,9 +14,9 @@ def sort_needs(needs: Needs) -> Needs:
     return {short: needs[short] for short in graphlib.TopologicalSorter(needs).static_order()}
 
 
-def add_waits(needs: Needs, waiting: Iterable[str], awaited: str) -> Needs | None:
-    """Return `needs` with these services waiting until another one is healthy; None if that makes a cycle."""
-    extended = needs | {short: needs[short] | {awaited: "healthy"} for short in waiting}
+def add_waits(needs: Needs, waiting: Iterable[str], awaited: str, condition: str = "healthy") -> Needs | None:
+    """Return `needs` with these services waiting for another one; None if that makes a cycle."""
+    extended = needs | {short: needs[short] | {awaited: condition} for short in waiting}
     try:
         graphlib.TopologicalSorter(extended).prepare()
     except graphlib.CycleError:

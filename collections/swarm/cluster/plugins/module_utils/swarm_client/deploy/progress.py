@@ -26,6 +26,8 @@ SETTLED = timedelta(minutes=1)  # after this time without a change, a service's 
 GIVEN_UP = 1.0  # seconds without a replacement after which a failed task counts as final
 ATTEMPTS = 3  # ended tasks in one slot that fail the deployment
 ENDED = ("complete", "failed", "rejected", "shutdown", "orphaned", "remove")
+RETURNED = "returned"
+"""The last state of a service that has gone back with a failed release."""
 CRON_LABEL = "swarm.job.cron"
 
 
@@ -141,6 +143,7 @@ class Watch:
     proven: frozenset[str] | None = None
     earlier_check: Json | None = None
     is_strict: bool = False  # the failures of the old version excuse nothing
+    must_end: bool = False  # a smoke test has not passed while it runs
     longest_life: float = 0.0  # the most seconds for which a task was seen running before it failed
     _running_since: dict[str, float] = field(default_factory=dict)
     _ended: dict[str, Any] = field(default_factory=dict)
@@ -220,6 +223,8 @@ class Watch:
             return FAILED, "it exited with code 0, so nothing answers on its ports"
         if problem := self._describe_crash_loop(tasks):
             return FAILED, problem
+        if self.must_end:
+            return WORKING, "waiting until this smoke test exits"
         standby = [task for task in tasks if task.get("Standby") and task["ID"] in verdict.marker]
         if update == "updating" and standby:
             return WORKING, f"{verdict.running}/{verdict.desired} started, {len(standby)} without traffic"

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import copy
 import re
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 
 from ..api.answers import Json
 from ..api.errors import ClientError
@@ -20,6 +20,7 @@ from ..resources.service import IMAGE, force
 from ..resources.service_table import OPTIONS
 from ..resources.service_values import mode_of, mode_options
 from ..resources.stack import KINDS
+from ..resources.stack_successors import is_in_the_way
 from ..rules.findings import Finding
 from . import progress
 from .changes import (
@@ -74,23 +75,24 @@ def choose_deployment(state: State, number: int | None) -> Entry:
     return kept[-1]
 
 
-def plan_rollback(state: State, kept: dict[str, Json]) -> Plan:
-    """Plan the rollback to a deployment whose services are `kept`, by name."""
+def plan_rollback(state: State, kept: dict[str, Json], spared: Collection[str] = ()) -> Plan:
+    """Plan the rollback to a deployment whose services are `kept`, by name. The `spared` ones stay as they are."""
     plan = Plan()
     once = {name for name, it in (state.services | kept).items() if _is_left_alone(it, state)}
-    restored = {name: it for name, it in sorted(kept.items()) if name not in once}
+    left = {*once, *spared, *_find_replaced(kept, state, spared)}
+    restored = {name: it for name, it in sorted(kept.items()) if name not in left}
     specs = {state.to_short_name(name): _restore_spec(it, state, plan) for name, it in restored.items()}
     for short, spec in specs.items():
         _order_files(spec, state.find_spec(short), state, plan)
     skipped = set(map(state.to_short_name, once))
     declared = {short: it for short, spec in specs.items() if (it := _plan_change(short, spec, skipped, state, plan))}
     plan.needs = order_services(order_dependencies(specs), declared)
-    newer = {name: it for name, it in state.services.items() if name not in kept and name not in once}
+    newer = {name: it for name, it in state.services.items() if name not in kept and name not in left}
     add_services([declared[short] for short in plan.needs if short in declared], newer, Options(prune=True), plan)
     route_moves.review_route_moves(order_dependencies(specs), state, plan)
     plan.findings += check_restored_names(state, plan)
     plan.changes += _plan_blob_removals(state, {*newer, *(it.name for it in declared.values())}, list(specs.values()))
-    for name in sorted(once & kept.keys()):
+    for name in sorted((once & kept.keys()) - set(spared)):
         spec = kept[name]["Spec"]
         if not mode_of(spec).endswith("-job") and spec != state.find_spec(state.to_short_name(name)):
             fact = f"service {name} is not restored, because it may be a migration; a worker needs `restart: always`"
@@ -100,15 +102,22 @@ def plan_rollback(state: State, kept: dict[str, Json]) -> Plan:
     if any(FILES in read_mount_labels(mount) for change in declared.values() for mount in list_mounts(change.spec)):
         plan.notes.append("Merged folders get that deployment's files, except those that a task has changed.")
     plan.notes.append(f"No migration or other job runs{': ' + ', '.join(sorted(skipped)) if skipped else ''}.")
-    if declared and (migrations := _find_newer_jobs(once, kept, state)):
+    if declared and (migrations := find_newer_jobs(kept, state)):
         plan.notes.append(describe_new_schema(migrations, list(declared)))
     return plan
 
 
-def _find_newer_jobs(names: set[str], kept: dict[str, Json], state: State) -> list[str]:
-    """Return those of these services that have completed in a version that the kept deployment did not have."""
+def _find_replaced(kept: dict[str, Json], state: State, spared: Collection[str]) -> list[str]:
+    """Return the former names of the spared services. Their data, ports and routes are taken."""
+    renamed = [it["Spec"] for name, it in state.services.items() if name in spared and name not in kept]
+    gone = {name: it["Spec"] for name, it in kept.items() if name not in state.services}
+    return [name for name, spec in gone.items() if any(is_in_the_way(spec, it) for it in renamed)]
+
+
+def find_newer_jobs(kept: dict[str, Json], state: State) -> list[str]:
+    """Return the one-shot services that have completed in a version that the kept deployment did not have."""
     found = []
-    for name in sorted(names & state.services.keys()):
+    for name in sorted(name for name, it in state.services.items() if _is_left_alone(it, state)):
         done = [task for task in state.list_tasks(state.services[name]) if task["Status"]["State"] == "complete"]
         last = max(done, key=lambda task: task.get("CreatedAt", ""), default=None)
         if last and read(last, "Spec.ContainerSpec") != read(kept.get(name), "Spec.TaskTemplate.ContainerSpec"):

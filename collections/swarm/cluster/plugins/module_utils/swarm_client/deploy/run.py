@@ -21,12 +21,13 @@ from ..api.reading import Access
 from ..api.waits import explain_wait
 from ..resources import history, logs, repositories, volumes
 from ..resources.origins import Lineage, Origin
+from ..resources.patch import labels_of
 from ..resources.routes import HOST_LABEL, read_routes
 from ..resources.service import Services
 from ..resources.stack_variables import VariablesChanged, digest_variables, read_variables
 from ..rules.findings import Consent, Finding
 from ..rules.label_rules import IGNORED
-from .changes import BuildImage, Change, Plan, Remove
+from .changes import NOT_APPLIED, BuildImage, Change, Plan, Remove
 from .checking import find_contested_names, read_route_warnings
 from .checks import ancestry, machine
 from .data import folder_reading, writes
@@ -38,18 +39,21 @@ from .image.images import Builder, BuiltImages, collect_image_ids
 from .image.spares import await_spares
 from .moving.move import Move
 from .moving.planning import plan_with_move
-from .progress import FAILED, READY, UP, Status
+from .progress import FAILED, READY, RETURNED, UP, Status
 from .reading import read_state
+from .returning import FailedRelease
 from .reviewing import Review, check_plan
+from .rollout import site
 from .rollout.applying import Applier
 from .rollout.fetching import NewImages, announce_images, pull_to_manager
 from .rollout.lock import Lock, hold_lock
 from .rollout.reports import list_urls
-from .rollout.rolling import POLL, Rollout
+from .rollout.rolling import POLL, Rollout, RolloutError
 from .rollout.takeover import Takeover
 from .state import State, make_stack_filter
 from .traffic import guards
 
+REPAIR = "The stack may run parts of two releases. `swarm rollback` restores the last good deployment."
 SETTLE_SECONDS = 20
 """How long a deployment waits for the owners of volumes, and for certificates."""
 
@@ -101,6 +105,7 @@ class Deployment:
         self._images = BuiltImages(client, desired, options)
         self._takeover = Takeover(client, self._images)
         self._has_pulled = False  # the plan has not read those images
+        self._recorder: history.Recorder | None = None
         self._move: Move | None = None  # that of the last plan
 
     def preview(self) -> Plan:
@@ -122,7 +127,8 @@ class Deployment:
             )
             origin, is_news = self._prepare_record(state, plan)
             recorder = history.Recorder(self._client, state.stack, origin, self.outcome.warnings, state.history)
-            recorder.allowed = self._consent.waived
+            self._recorder = recorder
+            recorder.allowed, recorder.is_whole = self._consent.waived, history.is_whole(state.history)
             with recorder.record_result(history.name_success(self._options.wait)), self._handle_failure(lock):
                 recorder.resume(state.history)
                 if plan.changes or is_news:
@@ -136,12 +142,45 @@ class Deployment:
                     return
                 with self._replace_compose(state, plan, lock, tell) as (state, plan):
                     rollout = self._prepare_rollout(state, plan, lock, recorder, frontend)
-                    self._run_rollout(rollout, state, frontend, tell)
-                    lock.confirm()
-                    late_error = self._confirm_deployment(state, plan, rollout, frontend, tell)
+                    recorder.is_whole = not state.services
+                    try:
+                        self._run_rollout(rollout, state, frontend, tell)
+                        lock.confirm()
+                        late_error = self._confirm_deployment(state, plan, rollout, frontend, tell)
+                    except RolloutError as error:
+                        release = FailedRelease(self._desired, state, plan, rollout.foreign)
+                        recorder.is_whole, lines = self._return_release(release, error, rollout, lock, frontend, tell)
+                        with contextlib.suppress(ClientError):  # the first error matters
+                            lines += folder_reading.describe_folder_versions(self._client, self._desired, state)
+                        raise ClientError("\n".join(lines)) from None
                 self.outcome.addresses = rollout.addresses
             if late_error:
                 raise late_error
+
+    def _return_release(
+        self, release: FailedRelease, error: RolloutError, failed: Rollout, lock: Lock, frontend: Frontend, tell: Tell
+    ) -> tuple[bool, list[str]]:
+        """Roll back a failed release. Return whether that is done, and the lines of the deployment's error."""
+        outcome = self.outcome
+        try:
+            lock.confirm()
+            back = None if self._move else release.prepare_return(self._access, self._consent, self._options.uses_key)
+        except ClientError as refusal:
+            return False, [str(error), f"cannot roll back the release: {refusal}", REPAIR]
+        if back is None:
+            return True, [str(error)]
+        if back.plan.changes:
+            tell(f"Rolling back the release: {error.cause.splitlines()[0]}")
+        applier = Applier(self._access, self._services, lock, self._options, [])
+        try:
+            Rollout(self._client, back.state, back.plan, applier, self._options).run(frontend.show_progress, tell)
+        except ClientError as second:
+            return False, [error.cause, f"the rollback of the release has failed too: {second}", REPAIR]
+        outcome.warnings += [str(it) for it in back.plan.findings if it.kind is not NOT_APPLIED]
+        for short, status in outcome.statuses.items():
+            if short in back.returned and status.state != FAILED:
+                outcome.statuses[short] = replace(status, state=RETURNED, text="rolled back with the release")
+        return True, [error.cause, *back.report, *(failed.site.describe_recovery() if failed.site else ())]
 
     def _plan_and_pull(self, frontend: Frontend, tell: Tell) -> tuple[State, Plan]:
         state, plan = self._make_checked_plan()
@@ -281,6 +320,8 @@ class Deployment:
 
     def _make_checked_plan(self) -> tuple[State, Plan]:
         state = read_state(self._access, self._services, self._images, self._desired, self._options)
+        if self._recorder:  # a later plan must not take this run for an interrupted one
+            state = replace(state, history=[it for it in state.history if it.id != self._recorder.entry_id])
         state, plan, self._move = plan_with_move(self._client, self._desired, state, self._options)
         if self._options.uses_key and (contested := find_contested_names(self._client, state.stack, plan)):
             state = replace(state, contested_names=contested)
@@ -317,26 +358,28 @@ class Deployment:
         backups = BackupMaker(self._client, recorder, self._options.timeout, self.outcome.backups)
         applier = Applier(self._access, self._services, lock, self._options, self.outcome.done, backups)
         restore = partial(self._takeover.restore_images, partial(self._find_builder, frontend))
-        rollout = Rollout(self._client, state, plan, applier, self._options, withdraws=True, restore_images=restore)
         if not self._options.uses_key:
             announce_images(self._services, plan)
-        return rollout
+        has_site = any(HOST_LABEL in labels_of(it) for it in state.services.values()) and state.level >= site.LEVEL
+        check = None
+        if has_site and recorder.entry_id and self._options.wait:
+            check = site.SiteCheck(self._client, recorder.entry_id)
+            check.record_baseline()
+        return Rollout(
+            self._client, state, plan, applier, self._options, withdraws=True, restore_images=restore, site=check
+        )
 
     def _run_rollout(self, rollout: Rollout, state: State, frontend: Frontend, tell: Tell) -> None:
         self.outcome.statuses = rollout.statuses
         try:
             rollout.run(frontend.show_progress, tell)
             self.outcome.warnings += rollout.list_doubts()
-        except ClientError as error:
-            if folders := folder_reading.describe_folder_versions(self._client, self._desired, state):
-                raise ClientError("\n".join([str(error), *folders])) from None
-            raise
         finally:  # the reader has named the unknown labels, with their lines
             self.outcome.warnings[:] = [text for text in self.outcome.warnings if not text.startswith(IGNORED)]
         if self._options.wait and (
             missing := folder_reading.check_merged_files(self._client, state.stack, rollout.services.values())
         ):
-            raise ClientError("\n".join(["the services run, but not with all files of the project", *missing]))
+            raise RolloutError("\n".join(["the services run, but not with all files of the project", *missing]))
 
     def _list_own_services(self) -> list[Json]:
         return list(self._client.get("/services", filters=make_stack_filter(self._desired.name)))

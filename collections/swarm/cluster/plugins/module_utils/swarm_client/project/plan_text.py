@@ -35,6 +35,7 @@ _REPEATS = {
     Repeat.PAUSED: " (try again)",
     Repeat.FAILED: " (try again)",
     Repeat.STOPPED: " (start again)",
+    Repeat.SMOKE_TEST: " (run again, because it is a smoke test)",
     Repeat.NEW_DATA: " (run again, because the data has been replaced)",
 }
 _RESTARTS = {

@@ -21,6 +21,22 @@ def read_history(client: Client, stack: str, level: int) -> list[Entry]:
     return [parse_answer(Entry, it) for it in client.get(PATH, stack=stack)] if level >= LEVEL else []
 
 
+def find_last_success(entries: Sequence[Entry]) -> Entry:
+    """Return the last deployment, rollback or removal that has ended well; empty if there is none."""
+    return next((it for it in reversed(entries) if it.result not in ("running", "interrupted", "failed")), Entry())
+
+
+def list_since_success(entries: Sequence[Entry]) -> list[Entry]:
+    """Return the entries that have failed or not ended since the last success."""
+    last = find_last_success(entries).number
+    return [entry for entry in entries if entry.number > last]
+
+
+def is_whole(entries: Sequence[Entry]) -> bool:
+    """Return whether the last entry is known to have left no mix of two releases."""
+    return not list_since_success(entries) or entries[-1].whole
+
+
 def read_deployed_services(client: Client, entry: Entry) -> dict[str, Json]:
     """Return the services of a kept deployment, by name."""
     return {it["Spec"]["Name"]: it for it in client.get(f"{PATH}/{entry.id}/services")}
@@ -47,6 +63,12 @@ class Recorder:
         self._entry: Entry | None = None
         self.allowed: dict[str, str] = {}  # the waived findings; a plan after the builds may add some
         self._earlier = {entry.id for entry in earlier}
+        self.is_whole = False  # an end at this moment would leave no mix of two releases
+
+    @property
+    def entry_id(self) -> str:
+        """The id of the entry; "" while there is none."""
+        return self._entry.id if self._entry else ""
 
     def begin(self) -> None:
         """Create the history entry if it is missing. Call this before each change; a run without changes gets none."""
@@ -96,7 +118,7 @@ class Recorder:
             if self._entry and self._entry.id:
                 with self._warn_on_error():
                     path = f"{PATH}/{self._entry.id}/end"
-                    ending = {"Result": result, "Allowed": self.allowed}
+                    ending = {"Result": result, "Allowed": self.allowed, "Whole": self.is_whole}
                     write_once(lambda: self._client.post(path, ending), lambda: self._find_own_entry(result))
 
     @contextlib.contextmanager

@@ -46,7 +46,12 @@ def is_in_the_way(old: Json, new: Json) -> bool:
 
 def shares_data(old: Json, new: Json) -> bool:
     """Return whether two specs write to the same data."""
-    return any(claim[0] == "data" for claim in _list_exclusive_claims(old) & _list_exclusive_claims(new))
+    return bool(list_common_data(old, new))
+
+
+def list_common_data(old: Json, new: Json) -> set[str]:
+    """Return the volumes and host paths that both specs write to."""
+    return dict(_list_data_mounts(old)).keys() & dict(_list_data_mounts(new)).keys()
 
 
 def find_inherited_data(old: Json, new: Json) -> str:

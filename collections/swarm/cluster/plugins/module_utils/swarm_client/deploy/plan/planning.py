@@ -6,7 +6,7 @@ import itertools
 from collections.abc import Iterator
 
 from ...api.answers import Json
-from ...resources import volumes
+from ...resources import history, volumes
 from ...resources.patch import labels_of, read
 from ...resources.service_values import mode_of
 from ...resources.stack_successors import (
@@ -20,7 +20,7 @@ from ...resources.stack_successors import (
 from ...rules.findings import Finding, Kind, Severity
 from ...rules.label_rules import Place
 from ...rules.label_table import TABLE
-from ..changes import INVALID, LOW_LEVEL, NOT_APPLIED, TWO_WRITERS, BuildImage, DeclareService, Plan, Remove
+from ..changes import INVALID, LOW_LEVEL, NOT_APPLIED, TWO_WRITERS, BuildImage, DeclareService, Plan, Remove, Repeat
 from ..checks import ownership
 from ..data import backup_plans, gaps, kept_folders, merges, project_folders, storage, writes
 from ..data.kept_folders import Folders
@@ -28,7 +28,7 @@ from ..desired import Desired, Options
 from ..graphs import Needs, add_waits, sort_needs
 from ..state import LEVEL, Image, State, list_mounts
 from ..traffic import guards, public_ports, route_moves
-from . import hosts
+from . import hosts, last_steps
 from .objects import plan_objects, plan_removals
 from .services import LINKS_LABEL, plan_service
 from .stack_files import plan_stack_file
@@ -62,16 +62,23 @@ def _plan_project(desired: Desired, state: State, options: Options) -> Plan:
     project_folders.review_folders(desired, state, plan)
     merges.review_merges(desired, state, options, plan)
     names = plan_objects(desired, state, options, plan)
-    declared = {}
-    for short, given in _plan_storage(desired, state, set() if options.prune else set(orphans), plan).items():
+    declared: dict[str, DeclareService] = {}
+    wanted = _plan_storage(desired, state, set() if options.prune else set(orphans), plan)
+    tests = last_steps.list_smoke_tests(desired.whole or desired, state)
+    plan.smoke_tests = [short for short in tests if short in wanted]
+    plan.notes += [f"The smoke test {short} does not run unless you name it." for short in tests if short not in wanted]
+    for short, given in sorted(wanted.items(), key=lambda item: item[0] in tests):
+        is_untested = declared or history.list_since_success(state.history)
+        repeat = Repeat.SMOKE_TEST if short in tests and is_untested else None
         given["mounts"] = [merges.complete_mount(short, mount, state, options) for mount in given["mounts"]]
         if _keeps_its_mode(short, desired, state, plan) and (
-            change := plan_service(short, given, names, desired, state)
+            change := plan_service(short, given, names, desired, state, repeat)
         ):
             declared[short] = change
     needs = merges.add_donor_waits(desired, state)
     backups, needs = backup_plans.plan_backups(desired, state, declared, needs, plan)
     plan.needs = order_services(needs, declared)
+    last_steps.order_last_steps(declared, options.wait, plan)
     add_services([declared[short] for short in plan.needs if short in declared], orphans, options, plan)
     route_moves.review_route_moves(needs, state, plan)
     backup_plans.add_backups(backups, plan)

@@ -21,12 +21,14 @@ from .restarts import NEW_BUILD, Restart, predict_restart, starts_or_stops
 LINKS_LABEL = "swarm.task.links"
 
 
-def plan_service(short: str, given: Json, names: Names, desired: Desired, state: State) -> DeclareService | None:
+def plan_service(
+    short: str, given: Json, names: Names, desired: Desired, state: State, repeat: Repeat | None = None
+) -> DeclareService | None:
     """Return the change that gives a service these options; None if it needs none."""
     name, service, current = desired.to_full_name(short), state.find_service(short), state.find_spec(short)
     params, present = _resolve_params(short, given, names, state), labels_of(current or {})
     _add_links(short, params, desired, state)
-    repeat = find_repeat_reason(service, state) if service else None
+    repeat = (repeat or find_repeat_reason(service, state)) if service else None
     if reruns.follows_data(_plan_spec(name, params, current, state.images[short]).wanted):
         if label := reruns.make_data_label(current, state):
             params["labels"][reruns.DATA_LABEL] = label

@@ -86,6 +86,16 @@ def describe_failure(client: Client, service: Json, earlier: frozenset[str], che
     return [*lines, *(["its last log lines:"] if log else []), *(f"  {line}" for line in log)]
 
 
+def quote_running_tasks(client: Client, tasks: dict[str, list[Json]]) -> list[str]:
+    """Return the last log lines of one running task of each service. `tasks` are by the service's name."""
+    lines = []
+    for name, own in tasks.items():
+        running = [task for task in own if task["Status"]["State"] == "running"]
+        if running and (log := _read_log(client, running[0])):
+            lines += [f"the last log lines of {name}:", *(f"  {line}" for line in log)]
+    return lines
+
+
 def _describe_health_check(client: Client, container: str) -> list[str]:
     try:
         probes = read(client.get(f"/containers/{container}/json"), "State.Health.Log") or []

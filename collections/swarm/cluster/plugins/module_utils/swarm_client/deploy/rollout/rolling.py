@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 
 from ...api.answers import Json
@@ -11,7 +11,7 @@ from ...api.client import Client
 from ...api.errors import ClientError
 from ...api.polling import Tell, ignore
 from ...api.waits import explain_wait
-from ...resources.patch import read
+from ...resources.patch import labels_of, read
 from ...resources.rollout import Stability
 from .. import progress
 from ..changes import BackUp, BuildImage, DeclareService, Plan, Remove, describe_new_schema
@@ -23,7 +23,8 @@ from ..state import State, make_stack_filter
 from .applying import Applier
 from .deadline import Deadline
 from .leftovers import Step, Withdrawal, describe_withdrawal, plan_withdrawal
-from .reports import describe_failure, list_addresses
+from .reports import describe_failure, list_addresses, quote_running_tasks
+from .site import SiteCheck
 from .takeover import plan_repair, swap_images
 
 POLL = 0.15  # seconds
@@ -33,6 +34,15 @@ RECOVERY = 10.0
 STOP_GRACE = 10.0  # seconds; the engine's default
 
 Show = Callable[[dict[str, Status]], None]
+SITE = "(site)"  # the name of the site check's line
+
+
+class RolloutError(ClientError):
+    """The services do not work. `cause` is the message without the list of the versions that they run."""
+
+    def __init__(self, cause: str, versions: Sequence[str] = ()) -> None:
+        super().__init__("\n".join([cause, *versions]))
+        self.cause = cause
 
 
 def list_unmet_dependencies(short: str, needs: dict[str, dict[str, str]], statuses: dict[str, Status]) -> list[str]:
@@ -41,7 +51,8 @@ def list_unmet_dependencies(short: str, needs: dict[str, dict[str, str]], status
     for name in reversed(needs):
         for other, condition in needs[name].items() if name in reached else ():
             reached.add(other)
-            if statuses[other].state not in (UP, READY) and not (condition == STARTED and statuses[other].started):
+            enough = (READY,) if condition == READY else (UP, READY)
+            if statuses[other].state not in enough and not (condition == STARTED and statuses[other].started):
                 unmet.add(other)
     return [name for name in needs if name in unmet]
 
@@ -60,7 +71,10 @@ class Rollout:
         *,
         withdraws: bool = False,
         restore_images: Callable[[], dict[str, str]] = dict,
+        site: SiteCheck | None = None,
     ) -> None:
+        self.site = site
+        self.foreign: set[str] = set()  # the services that another client has changed
         self._client, self._state, self._plan = client, state, plan
         self._applier, self._options, self._withdraws = applier, options, withdraws
         self._due = dict(plan.services)
@@ -88,10 +102,18 @@ class Rollout:
         if self.statuses:
             self._settled = self._find_settled()
             self._update_services(show)
-        for change in self._plan.changes:
-            if isinstance(change, Remove):
-                with explain_wait(tell, f"Waiting until {change.kind} {change.name} is gone."):
-                    self._applier.apply_change(change)
+        removals = [it for it in self._plan.changes if isinstance(it, Remove) and not self._applier.has_applied(it)]
+        pruned = [change for change in removals if change.kind == "service"]
+        self._remove_objects(pruned, tell)
+        if pruned and self.site and self.statuses:  # the site may have needed them
+            self.site.begin_round()
+            self._update_services(show)
+        self._remove_objects([change for change in removals if change.kind != "service"], tell)
+
+    def _remove_objects(self, removals: list[Remove], tell: Tell) -> None:
+        for change in removals:
+            with explain_wait(tell, f"Waiting until {change.kind} {change.name} is gone."):
+                self._applier.apply_change(change)
 
     def confirm_services(self, show: Show) -> None:
         """Look at all services again, and watch those that are no longer ready. Raises ClientError as `run` does."""
@@ -109,7 +131,8 @@ class Rollout:
                 doubts.append((short, evidence))
             if life > progress.read_watch_seconds(service) and not progress.runs_once(service):
                 doubts.append((short, f"a task failed after {life:.0f} s"))
-        return [f"check that service {self._state.to_full_name(short)} works: {text}" for short, text in doubts]
+        lines = [f"check that service {self._state.to_full_name(short)} works: {text}" for short, text in doubts]
+        return lines + ([f"check that the site works: {self.site.doubt}"] if self.site and self.site.doubt else [])
 
     def _update_services(self, show: Show) -> None:
         deadline = Deadline(self._options.timeout, time.monotonic())
@@ -122,21 +145,35 @@ class Rollout:
                 self._observe_services()
                 if self._has_new_manager():  # a task may have failed only for lack of its image
                     continue
-                show(dict(self.statuses))
-                unready = [short for short, status in self.statuses.items() if status.state != READY]
+                seen = self.statuses | self._judge_site()
+                show(seen)
+                unready = [short for short, status in seen.items() if status.state != READY]
                 if not unready or (len(self._watches) == len(self.statuses) and not self._options.wait):
                     return
-                if failed := [short for short in unready if self.statuses[short].state == FAILED]:
-                    raise self._make_failure(failed[0], "")
+                if failed := [short for short in unready if seen[short].state == FAILED]:
+                    raise self._make_failure(failed[0], seen[failed[0]].text)
                 deadline.excuse_waits(self._excused, time.monotonic())
                 if deadline.has_expired(time.monotonic()):
-                    late = min(unready, key=lambda short: self.statuses[short].state != WORKING)
-                    raise self._make_failure(late, f"not ready after {self._options.timeout} s; ")
+                    late = min(unready, key=lambda short: seen[short].state != WORKING)
+                    raise self._make_failure(late, f"not ready after {self._options.timeout} s; {seen[late].text}")
                 if not any(self._may_begin(short) for short in self._due if short not in self._watches):
                     time.sleep(POLL)
         except ClientError as error:
             withdrawals = self._withdraw_tasks() if self._withdraws else {}
-            raise ClientError("\n".join([str(error), *self._describe_versions(withdrawals)])) from None
+            withdrawn = [describe_withdrawal(self._due[short], it) for short, it in withdrawals.items()]
+            raise RolloutError("\n".join([str(error), *withdrawn]), self._describe_versions(withdrawals)) from None
+
+    def _judge_site(self) -> dict[str, Status]:
+        """Return the line of the site check. It runs once all servers have the new version, during their watch."""
+        last = [short for short, it in self._due.items() if progress.CRON_LABEL in labels_of(it.spec)]
+        servers = [it for short, it in self.statuses.items() if short not in (*last, *self._plan.smoke_tests)]
+        if not self.site or any(it.state not in (LIVE, UP, READY) or it.answers_badly for it in servers):
+            return {}
+        status = self.site.read_status()
+        if status.state == READY and not status.evidence:  # the stack has no routes
+            return {}
+        is_final = status.state != READY or all(it.state == READY for it in self.statuses.values())
+        return {SITE: status if is_final else replace(status, state=UP)}
 
     def _has_new_manager(self) -> bool:
         return self._client.count_failovers() != self._failovers
@@ -190,7 +227,8 @@ class Rollout:
             proven &= self._settled
         # A migration may itself have broken the old version, and the repetition of a failed run must not succeed.
         is_strict = bool(self._list_migrations()) if short in self._due else self._is_resumed
-        return Watch(short in self._due, self._earlier, self._settled, proven, read(service, "AnswerCheck"), is_strict)
+        check, must_end = read(service, "AnswerCheck"), short in self._plan.smoke_tests
+        return Watch(short in self._due, self._earlier, self._settled, proven, check, is_strict, must_end)
 
     def _find_settled(self) -> frozenset[str]:
         """Return the tasks whose state is old. The cluster's time costs a request, and matters only if a server has an
@@ -223,6 +261,7 @@ class Rollout:
         listed = self._client.get("/services", filters=make_stack_filter(self._state.stack), status=True)
         found = {service["Spec"]["Name"]: service for service in listed}
         if gone := [name for name in map(self._state.to_full_name, self._watches) if name not in found]:
+            self.foreign.update(gone)
             raise ClientError(f"service {gone[0]} was removed during the deployment")
         self.services = {short: found[self._state.to_full_name(short)] for short in self._watches}
         filters = {"service": {it["ID"]: True for it in self.services.values()}, "_up-to-date": {"true": True}}
@@ -231,6 +270,7 @@ class Rollout:
             template, own = service["Spec"]["TaskTemplate"], [it for it in tasks if it["ServiceID"] == service["ID"]]
             if self._templates.setdefault(short, template) != template:
                 if not progress.is_rolled_back(service):
+                    self.foreign.add(service["Spec"]["Name"])
                     raise ClientError(f"another client changed service {service['Spec']['Name']} during the deployment")
                 self._watches[short].changed = True  # the update of an interrupted run has failed
             self._tasks[short] = own
@@ -268,12 +308,16 @@ class Rollout:
                 self.statuses[short] = replace(self.statuses[short], state=FAILED)
 
     def _make_failure(self, short: str, cause: str) -> ClientError:
+        if short == SITE:
+            changed = {self._state.to_full_name(it): self._tasks.get(it, []) for it in self._due}
+            logs = [mask_values(line, self._plan.confidential) for line in quote_running_tasks(self._client, changed)]
+            return ClientError("\n".join([f"the site does not work: {cause}", *logs]))
         status, service = self.statuses[short], self.services.get(short)
         is_refuted = status.evidence and read(service, "AnswerCheck.State") == "failed"
         is_doubted = read(service, "AnswerCheck.Evidence") and read(service, "AnswerCheck.State") == "checking"
         checked = self._templates[short] if is_refuted or is_doubted else None
         quoted = describe_failure(self._client, service, self._earlier, checked) if service else []
-        lines = [f"service {self._state.to_full_name(short)}: {cause}{status.text}"]
+        lines = [f"service {self._state.to_full_name(short)}: {cause}"]
         return ClientError("\n".join([*lines, *(mask_values(line, self._plan.confidential) for line in quoted)]))
 
     def _withdraw_tasks(self) -> dict[str, Withdrawal]:
@@ -311,7 +355,6 @@ class Rollout:
                 title = "new version" if works else "new version, but not ready"
             groups.setdefault(title, []).append(change.name)
         lines = [f"{title}: {', '.join(names)}" for title, names in groups.items()]
-        lines += [describe_withdrawal(self._due[short], withdrawal) for short, withdrawal in withdrawals.items()]
         replaced = [it for it in self._plan.changes if isinstance(it, Remove) and self._applier.has_applied(it)]
         if names := ", ".join(it.name for it in replaced if it.kind == "service"):
             lines.append(f"removed already, until you roll the stack back: {names}")

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from swarm_client.api.answers import Json
-from swarm_client.api.client import Client
-from swarm_client.deploy.scaling import REPLICAS, read_replicas
-from swarm_client.deploy.state import State
-from swarm_client.resources.history import read_deployed_services
-from swarm_client.resources.origins import Entry
-from swarm_client.resources.patch import read, write
+from ..api.answers import Json
+from ..api.client import Client
+from ..resources.history import read_deployed_services
+from ..resources.origins import Entry
+from ..resources.patch import read, write
+from .scaling import REPLICAS, read_replicas
+from .state import State
 
 
 def as_deployed(client: Client, state: State, entry: Entry) -> dict[str, Json]:

@@ -1,0 +1,39 @@
+"""Decides which services keep the version of a failed release. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from ...api.answers import Json
+from ...resources.patch import read
+from ...resources.service import IMAGE
+from ...resources.stack_successors import list_common_data
+from .. import progress
+from ..data import stores
+from ..state import State
+
+
+def find_staying(state: State, former: dict[str, Json], actions: Mapping[str, str]) -> dict[str, str]:
+    """Return why each such service stays. `former` are the services before the release, and `actions` the values of
+    `failure_action` that the files state. All are by their names in the cluster."""
+    reasons = {}
+    for name, service in state.services.items():
+        spec, action = service["Spec"], actions.get(name, "")
+        if spec == read(former.get(name), "Spec"):
+            continue
+        if action in ("pause", "continue"):
+            reasons[name] = f"its failure_action is {action}"
+        elif not progress.runs_once(service) and (source := _find_reopened_data(spec, former, state)):
+            reason = f"its new image may have converted the data in {source}"
+            if stores.is_database(spec):
+                reasons[name] = reason
+            elif not action and not stores.is_application(spec, (it["Spec"] for it in state.services.values())):
+                reasons[name] = f"{reason}; if it never does, write deploy.update_config.failure_action: rollback"
+    return reasons
+
+
+def _find_reopened_data(spec: Json, former: dict[str, Json], state: State) -> str:
+    """Return data that the service had with another image, also under a former name; "" if there is none."""
+    earlier = [it["Spec"] for name, it in former.items() if name == spec["Name"] or name not in state.services]
+    others = [it for it in earlier if read(it, IMAGE) != read(spec, IMAGE)]
+    return min((source for it in others for source in list_common_data(it, spec)), default="")

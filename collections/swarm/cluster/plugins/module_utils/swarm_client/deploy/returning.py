@@ -1,0 +1,136 @@
+"""Returns a failed release as a whole.
+
+1. What has failed together goes back together: each service that the deployment has changed, created or removed.
+   After a deployment that left the stack mixed, all services go back to the last good deployment.
+2. Data is never undone. A migration stays, and so does a database on a new image (plan/staying.py).
+3. The return belongs to the failed entry of the history, so `swarm rollback` afterwards goes no further back.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from dataclasses import dataclass, replace
+
+from ..api.answers import Json
+from ..api.client import Client
+from ..api.errors import ClientError
+from ..api.reading import Access
+from ..resources import history
+from ..resources.patch import read
+from ..resources.stack_variables import read_variables
+from ..rules.findings import Consent
+from . import progress
+from .changes import Plan, describe_new_schema
+from .checking import find_contested_names
+from .checks.variables import review_rollback
+from .data import folder_reading, merges, writes
+from .data.backup_plans import advise_data_restore
+from .deployed import collect_specs, parse_dependencies, read_deployed
+from .desired import Desired
+from .graphs import collect_reachable
+from .kept import as_deployed
+from .plan.staying import find_staying
+from .rollback import find_newer_jobs, plan_rollback
+from .state import State
+
+_UNRECORDED: Json = {"Blobs": [], "Networks": {}, "Volumes": []}
+
+
+@dataclass(frozen=True)
+class Return:
+    """The way back. `returned` has the names in the file, and `report` the lines to print once the plan is applied."""
+
+    state: State
+    plan: Plan
+    returned: list[str]
+    report: list[str]
+
+
+def prepare_rollback(
+    client: Client, state: State, kept: dict[str, Json], uses_key: bool, spared: Collection[str] = ()
+) -> tuple[State, Plan]:
+    """Read what a rollback to these services depends on, and plan it. Raises ClientError."""
+    merged = merges.collect_wanted_versions([it["Spec"] for it in (*kept.values(), *state.services.values())])
+    state = replace(state, volume_files=folder_reading.read_volume_files(client, state, merged))
+    plan = plan_rollback(state, kept, spared)
+    if uses_key and (contested := find_contested_names(client, state.stack, plan)):
+        plan = plan_rollback(replace(state, contested_names=contested), kept, spared)
+    review_rollback(plan, read_variables(client, state.stack))
+    return state, plan
+
+
+@dataclass(frozen=True)
+class FailedRelease:
+    """`before` is the state that its `plan` was made for. `foreign`: the services that another client has changed."""
+
+    desired: Desired
+    before: State
+    plan: Plan
+    foreign: Collection[str]
+
+    def prepare_return(self, access: Access, consent: Consent, uses_key: bool) -> Return | None:
+        """Plan the return; None if no version ran before. Raises ClientError."""
+        client, state = access.client, read_deployed(access, self.before.stack)
+        good = next((entry for entry in reversed(state.history) if entry.kept), None)
+        if good is None or not self.before.services:
+            return None
+        former, untouched = self._choose_former_services(as_deployed(client, state, good), state)
+        reasons = self._explain_staying(state, former, untouched)
+        state, plan = prepare_rollback(client, state, former, uses_key, {*untouched, *reasons})
+        losses = Consent(consent.words, consent.flags).apply(writes.check_writes(state, plan))
+        if writers := {state.to_full_name(it.subject): it.fact for it in losses if it.stops}:
+            reasons |= writers
+            state, plan = prepare_rollback(client, state, former, uses_key, {*untouched, *reasons})
+        if plan.errors:
+            raise ClientError("\n".join(map(str, plan.errors)))
+        plan.confidential = self.plan.confidential
+        old = list(plan.needs)
+        returned = [short for short in old if short in plan.services or self._was_rolled_back(short, state)]
+        # A fault of any other service is older than this release, and must not hold up the return.
+        plan.needs = {it: {name: wait for name, wait in plan.needs[it].items() if name in returned} for it in returned}
+        report = _describe_return(state, plan, [it for it in old if it not in returned], reasons)
+        if reasons:
+            report.append(f"`swarm rollback {good.number}` returns these services too.")
+        if old and (migrations := [it for it in find_newer_jobs(former, state) if it not in self.plan.smoke_tests]):
+            report.append(describe_new_schema(migrations, old))
+            report += advise_data_restore(state.history, good.number, state.volumes, former, state.level)
+        return Return(state, plan, [*returned, *map(state.to_short_name, plan.removed_services)], report)
+
+    def _choose_former_services(self, kept: dict[str, Json], state: State) -> tuple[dict[str, Json], set[str]]:
+        """Return the services to restore, and the names that are no part of the release. A change that was made
+        between two deployments, as with `swarm scale`, is newer than what the history has kept."""
+        if not history.is_whole(self.before.history):
+            return kept, set()
+        former = {name: kept.get(name, _UNRECORDED) | {"Spec": it["Spec"]} for name, it in self.before.services.items()}
+        planned = {*(change.name for change in self.plan.services.values()), *self.plan.removed_services}
+        return former, {*former, *state.services} - planned
+
+    def _explain_staying(self, state: State, former: dict[str, Json], untouched: set[str]) -> dict[str, str]:
+        steps, specs = (self.desired.whole or self.desired).steps, collect_specs(state)
+        actions = {state.to_full_name(short): step.get("failure_action", "") for short, step in steps.items()}
+        reasons = find_staying(state, former, actions) | dict.fromkeys(self.foreign, "another client has changed it")
+        staying = map(state.to_short_name, reasons)
+        needed = collect_reachable(staying, lambda short: parse_dependencies(specs[short]) if short in specs else ())
+        for name in sorted(set(map(state.to_full_name, needed & specs.keys())) - former.keys()):
+            reasons.setdefault(name, "a service that stays depends on it")
+        return {name: reason for name, reason in reasons.items() if name not in untouched}
+
+    def _was_rolled_back(self, short: str, state: State) -> bool:
+        """Return whether the cluster itself has begun or finished the service's return during this run."""
+        now, then = state.find_service(short) or {}, self.before.find_service(short)
+        return progress.is_rolled_back(now) and read(now, "UpdateStatus") != read(then, "UpdateStatus")
+
+
+def _describe_return(state: State, plan: Plan, unchanged: list[str], reasons: dict[str, str]) -> list[str]:
+    groups = {
+        "rolled back to the old version": list(map(state.to_full_name, plan.needs)),
+        "left as they were": list(map(state.to_full_name, unchanged)),
+        "new services, removed again (their volumes stay)": list(plan.removed_services),
+    }
+    lines = [f"{title}: {', '.join(names)}" for title, names in groups.items() if names]
+    return lines + describe_staying(reasons)
+
+
+def describe_staying(reasons: dict[str, str]) -> list[str]:
+    """Return a line for each service that keeps the version of the failed release."""
+    return [f"{name} is not rolled back, because {reason}" for name, reason in reasons.items()]

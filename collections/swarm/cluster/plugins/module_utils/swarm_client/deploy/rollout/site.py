@@ -1,0 +1,57 @@
+"""Asks the cluster whether a stack's routes answer as well as they did before a deployment."""
+
+from __future__ import annotations
+
+import time
+
+from ...api.answers import Json
+from ...api.client import Client
+from ...api.errors import ClientError
+from ...api.failover import write_once
+from ...api.polling import poll
+from ...resources import history
+from ..progress import FAILED, READY, WORKING, Status
+
+LEVEL = 7
+POLL = 0.05  # seconds
+RECOVERY_SECONDS = 30
+_STATES = {"checking": WORKING, "passed": READY, "failed": FAILED}
+
+
+class SiteCheck:
+    """The site check of one history entry. The cluster limits each wait. The methods raise ClientError."""
+
+    def __init__(self, client: Client, entry_id: str) -> None:
+        self._client, self._path, self._round = client, f"{history.PATH}/{entry_id}/site", 0
+        self.doubt = ""  # the evidence of a pass that deserves a warning
+
+    def record_baseline(self) -> None:
+        """Let the cluster note what the routes answer. Call this before the first change."""
+        while self._ask("before")["State"] == "checking":
+            time.sleep(POLL)
+
+    def read_status(self) -> Status:
+        """Return the result so far. The first call of a round starts its probes."""
+        answer = self._ask("after")
+        evidence = answer.get("Evidence", "")
+        self.doubt = evidence if answer.get("Doubtful") else ""
+        return Status(_STATES[answer["State"]], evidence, evidence=evidence)
+
+    def begin_round(self) -> None:
+        """Discard the evidence, because the stack has changed again."""
+        self._round += 1
+
+    def describe_recovery(self) -> list[str]:
+        """Check the site again after the release has gone back, and return the result or the error as lines."""
+        self.begin_round()
+        try:
+            for _waited in poll(RECOVERY_SECONDS, POLL):
+                if (status := self.read_status()).state != WORKING:
+                    break
+        except ClientError as error:
+            return [f"cannot check the site again: {error}"]
+        fact = "the site answers as before" if status.state == READY else "THE SITE DOES NOT WORK NOW"
+        return [f"{fact}: {status.evidence}"] if status.evidence else []
+
+    def _ask(self, phase: str) -> Json:
+        return dict(write_once(lambda: self._client.post(self._path, {"Phase": phase, "Round": self._round})))

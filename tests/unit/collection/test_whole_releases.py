@@ -1,0 +1,192 @@
+"""A release succeeds or goes back as a whole: the command against the agent's API. Tasks run in tests/lab."""
+
+import json
+import time
+
+import pytest
+
+from swarm_agent.model.objects import Secret, Service
+from swarm_agent.model.times import SECOND
+from swarm_agent.status import releases
+from swarm_agent.status.tracker import OverviewTracker
+from swarm_client.deploy.progress import FAILED, READY, Status, Watch
+from swarm_client.deploy.rollout.site import SiteCheck
+
+from .test_history import shop  # noqa: F401
+
+# ruff: noqa: F811
+NIGHTLY = {"mode": "replicated-job", "labels": {"swarm.job.cron": "@daily"}}
+SMOKE = {"image": "curl:1", "restart": "no", "depends_on": {"web": {"condition": "service_started", "restart": True}}}
+MIGRATED = {"migrate": {"condition": "service_completed_successfully"}}
+ROUTE = {"swarm.http.host": "shop.test"}
+
+
+@pytest.fixture
+def faults(shop, monkeypatch):
+    """By service and image: FAILED, or the exception that ends the client."""
+    found = {}
+
+    def compute_status(_watch, service, *_):
+        spec = service["Spec"]
+        state = found.get((spec["Name"].removeprefix("shop_"), spec["TaskTemplate"]["ContainerSpec"]["Image"]), READY)
+        if not isinstance(state, str):
+            raise state
+        return Status(state, "")
+
+    monkeypatch.setattr(Watch, "compute_status", compute_status)
+    return found
+
+
+def write_release(shop, version, **others):
+    app = {"image": f"web:{version}", "secrets": ["key"]}
+    services = {"migrate": app, "worker": {**app, "depends_on": MIGRATED}, "nightly": {**app, "deploy": NIGHTLY}}
+    shop.write(version, services | others, depends_on=MIGRATED, labels=ROUTE)
+
+
+async def release(shop, version, code=0, **others):
+    write_release(shop, version, **others)
+    return await shop("deploy --prune", code=code)
+
+
+def read_tags(shop):
+    specs = [it.spec for it in shop.door.store.view().all(Service)]
+    return {it.name.removeprefix("shop_"): int(it.task_template.container.image.rpartition(":")[2]) for it in specs}
+
+
+def list_problems(shop):
+    tracker = OverviewTracker("host")
+    list(tracker.load_summary(shop.door.store.view(), now=time.time_ns(), has_leader=True))
+    return [it.reason for it in tracker.summary.problems if it.id == "release-shop"]
+
+
+OLD = {"web": 1, "worker": 1, "nightly": 1, "migrate": 2}
+
+
+@pytest.mark.parametrize("culprit", ["web", "worker", "migrate"])
+async def test_all_but_the_migration_goes_back_after_each_attempt(shop, faults, culprit):
+    await release(shop, 0)
+    await release(shop, 1, gone={"image": "web:1"})
+    faults[culprit, "web:2"] = FAILED
+    for _attempt in range(2):
+        await release(shop, 2, code=1, new={"image": "web:2"})
+        assert (read_tags(shop), shop.key(), list_problems(shop)) == (OLD | {"gone": 1}, "key 1", [])
+    await shop("rollback --yes")  # as in a pipeline's `swarm deploy || swarm rollback`
+    assert read_tags(shop) == OLD | {"gone": 1}
+    await release(shop, 3)
+    assert (set(read_tags(shop).values()), shop.count(Secret)) == ({3}, 1)
+
+
+async def test_a_scheduled_job_never_has_the_code_of_a_failed_migration(shop, faults):
+    await release(shop, 1)
+    faults["migrate", "web:2"] = FAILED
+    await release(shop, 2, code=1)
+    assert shop.door.store.view().by_name(Service, "shop_nightly").previous_spec is None
+
+
+async def test_the_return_keeps_what_was_changed_between_the_deployments(shop, faults):
+    await release(shop, 1)
+    await shop("scale worker=3")
+    faults["web", "web:2"] = FAILED
+    await release(shop, 2, code=1)
+    assert shop.spec("worker").mode.replicated.replicas == 3
+
+
+@pytest.mark.parametrize(
+    ("image", "target", "action", "stays"),
+    [
+        ("mariadb", "/data", None, True),
+        ("mariadb", "/data", "rollback", True),
+        ("web", "/var/lib/mysql", None, True),
+        ("wiki", "/data", None, True),
+        ("wiki", "/data", "rollback", False),
+        ("web", "/uploads", None, False),
+        ("redis", None, None, False),
+        ("web", None, "pause", True),
+        ("web", None, "continue", True),
+    ],
+)
+async def test_data_and_the_failure_action_decide_what_stays(shop, faults, image, target, action, stays):
+    other = {"volumes": [f"a:{target}"] if target else [], "deploy": {"update_config": {"failure_action": action}}}
+    await release(shop, 1, other={"image": f"{image}:1", **other})
+    faults["web", "web:2"] = FAILED
+    for _attempt in range(2):
+        output = await release(shop, 2, code=1, other={"image": f"{image}:2", **other})
+        assert read_tags(shop) == OLD | {"other": 2 if stays else 1}
+        assert _attempt or ("shop_other is not rolled back, because" in output) == stays
+    await shop("rollback 1 --yes")
+    assert read_tags(shop) == OLD | {"other": 1}
+
+
+async def test_a_renamed_database_on_a_new_image_gets_no_second_writer(shop, faults):
+    await release(shop, 1, db={"image": "mariadb:1", "volumes": ["a:/data"]})
+    faults["web", "web:2"] = FAILED
+    await release(shop, 2, code=1, sql={"image": "mariadb:2", "volumes": ["a:/data"]})
+    assert read_tags(shop) == OLD | {"sql": 2}
+
+
+@pytest.mark.parametrize(("repair", "code"), [("rollback -p shop --yes", 0), ("deploy", 1)])
+async def test_a_client_that_dies_leaves_a_problem_that_one_command_repairs(shop, faults, repair, code):
+    await release(shop, 1, db={"image": "mariadb:1", "volumes": ["a:/data"]})
+    faults["web", "web:2"] = KeyboardInterrupt
+    await release(shop, 2, code=130, db={"image": "mariadb:2", "volumes": ["a:/data"]})
+    [problem] = list_problems(shop)
+    assert "deployment 2 was interrupted" in problem and "`swarm rollback -p shop`" in problem
+    faults["web", "web:2"] = FAILED
+    assert "shop_db is not rolled back" in await shop(repair, code=code)
+    assert (read_tags(shop), shop.key(), list_problems(shop)) == (OLD | {"db": 2}, "key 1", [])
+
+
+async def test_a_return_that_fails_is_a_problem(shop, faults):
+    await release(shop, 1)
+    faults |= {("web", "web:2"): FAILED, ("web", "web:1"): FAILED}
+    assert "`swarm rollback`" in await release(shop, 2, code=1)
+    assert "deployment 2 has failed" in list_problems(shop)[0]
+
+
+async def test_a_first_deployment_has_nothing_to_return_to(shop, faults):
+    faults["web", "web:1"] = FAILED
+    await release(shop, 1, code=1)
+    assert read_tags(shop)["web"] == 1 and not list_problems(shop)
+
+
+async def test_a_release_goes_back_after_one_service_was_taken_down(shop, faults):
+    await release(shop, 1, gone={"image": "web:1"})
+    await shop("down gone")
+    faults["web", "web:2"] = FAILED
+    await release(shop, 2, code=1)
+    assert read_tags(shop) == OLD
+
+
+async def test_a_smoke_test_runs_for_each_release_and_returns_a_bad_one(shop, faults):
+    seed = {"image": "curl:1", "restart": "no", "depends_on": ["web"]}
+    for version in (0, 1, 1):
+        await release(shop, version, smoke=SMOKE, seed=seed)
+    assert [shop.spec(it).task_template.force_update for it in ("smoke", "seed")] == [1, 0]
+    faults["smoke", "curl:1"] = FAILED
+    write_release(shop, 2, smoke=SMOKE)
+    document = json.JSONDecoder().raw_decode(await shop("deploy --json", code=1))[0]
+    states = {it["Name"]: it["State"] for it in document["Services"]}
+    assert (states["smoke"], states["web"], states["migrate"]) == ("failed", "returned", "ready")
+    assert read_tags(shop) == OLD | {"smoke": 1, "seed": 1}
+    assert "smoke test smoke does not run" in await shop("deploy web")
+
+
+@pytest.mark.parametrize("others", [{"backend": {"image": "web:2"}}, {}], ids=["changed", "pruned"])
+async def test_the_site_is_judged_after_the_last_change(shop, faults, monkeypatch, others):
+    await release(shop, 1, backend={"image": "web:1"})
+    works, broken = {"State": "passed", "Evidence": "/ answered 200"}, {"State": "failed", "Evidence": "/ answered 502"}
+    monkeypatch.setattr(SiteCheck, "_ask", lambda *_: works if read_tags(shop).get("backend") == 1 else broken)
+    output = await release(shop, 1, code=1, **others)
+    assert "the site does not work: / answered 502" in output and "the site answers as before" in output
+    assert read_tags(shop)["backend"] == 1
+
+
+async def test_failing_tasks_name_the_deployment_that_brought_their_version(shop):
+    for version, tag in ((1, 1), (2, 2), (3, 2)):
+        await release(shop, version, other={"image": f"other:{tag}"}, old={"image": "old:1"})
+    view, now = shop.door.store.view(), time.time_ns()
+    other, old = (view.by_name(Service, f"shop_{it}") for it in ("other", "old"))
+    suspect = releases.name_suspect(view, other, now)
+    assert "deployment 2" in suspect and "`swarm rollback -p shop 1`" in suspect
+    assert not releases.name_suspect(view, old, now)
+    assert not releases.name_suspect(view, other, now + releases.SUSPECT_PERIOD + SECOND)

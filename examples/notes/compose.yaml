@@ -33,6 +33,15 @@ services:
       db:
         condition: service_healthy
 
+  smoke:                              # runs last in each release; its failure rolls the release back
+    <<: *app
+    command: [python, smoke.py]
+    restart: "no"
+    depends_on:
+      web:
+        condition: service_healthy
+        restart: true
+
   db:
     image: postgres:17
     environment:

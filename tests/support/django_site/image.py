@@ -1,4 +1,4 @@
-"""The base image of the project beside this file: Debian's Python with Django, gunicorn and Celery.
+"""The base image of the project beside this file: Debian's Python with Django, gunicorn and Celery, and nginx.
 
 It is made like the stand-ins of the examples, and cached in `.cache/programs/`.
 """
@@ -17,10 +17,15 @@ from tests.support import stand_ins
 from tests.support.labkit import ROOT, Host, run
 
 IMAGE = "django:debian"
-PACKAGES = "busybox-static,python3-celery,python3-django,python3-gunicorn,python3-psycopg2"
+PACKAGES = "busybox-static,nginx,python3-celery,python3-django,python3-gunicorn,python3-psycopg2"
 LIBRARY = "usr/lib/python3/dist-packages"
 RECIPE = stand_ins.Recipe(
-    programs=("usr/bin/python3.13", "usr/lib/python3.13/lib-dynload/*.so", f"{LIBRARY}/psycopg2/*.so"),
+    programs=(
+        "usr/sbin/nginx",
+        "usr/bin/python3.13",
+        "usr/lib/python3.13/lib-dynload/*.so",
+        f"{LIBRARY}/psycopg2/*.so",
+    ),
     data=("usr/lib/python3.13", LIBRARY, "usr/share/zoneinfo/Etc", "usr/share/zoneinfo/UTC"),
     scripts={"bin/python": '#!/bin/sh\nexec /usr/bin/python3.13 "$@"\n'},
     changes=("ENV PATH=/bin",),

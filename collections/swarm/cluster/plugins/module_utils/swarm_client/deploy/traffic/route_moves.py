@@ -17,6 +17,7 @@ from ...resources.routes import read_route_claims
 from ...resources.stack_successors import frees_claim, is_in_the_way
 from ..changes import DeclareService, Plan, Remove
 from ..graphs import Needs, add_waits, sort_needs
+from ..progress import READY
 from ..state import State
 from .guards import OPEN, build_guard_table, find_guards, get_present_spec
 
@@ -24,8 +25,6 @@ LEVEL = 5
 """The feature level at which two services of a stack may claim one route."""
 TAKEOVER_LEVEL = 7
 """The level at which the taker's check decides who gets the requests. Below it, only guarded paths are shared."""
-PROVEN = "proven"
-"""The condition of a giver's wait: the taker is ready, and not only running."""
 
 
 class _Giver(NamedTuple):
@@ -80,9 +79,9 @@ def _let_taker_go_first(giver: _Giver, taker: DeclareService, wanted: Needs, sta
         return False
     if giver.after:
         freed = {name: it for name, it in plan.needs[taker.short].items() if name != short}
-        if not (needs := add_waits(plan.needs | {taker.short: freed}, [short], taker.short)):
+        if not (needs := add_waits(plan.needs | {taker.short: freed}, [short], taker.short, READY)):
             return False
-        plan.needs = sort_needs(needs | {short: needs[short] | {taker.short: PROVEN}})
+        plan.needs = sort_needs(needs)
     for position, change in enumerate(plan.changes):
         if isinstance(change, Remove) and change.kind == "service" and change.name == giver.name:
             others = tuple(other for other in change.successors if other != taker.short)

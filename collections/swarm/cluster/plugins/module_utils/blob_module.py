@@ -37,7 +37,7 @@ class Blob(Declaration):
         params = self.params
         blobs = Blobs(self, self.kind)
         if params["state"] == "absent":
-            blobs.absent(params["name"], params["versioned"])
+            self.retry(lambda: blobs.absent(params["name"], params["versioned"]))
             return
         wanted = Wanted(
             params["name"], content(params, params["name"]), params["labels"], params["versioned"],
@@ -46,7 +46,7 @@ class Blob(Declaration):
         )  # fmt: skip
         self.name = self.retry(lambda: blobs.present(wanted))
         if params["versioned"]:
-            blobs.prune(params["name"], params["versions_to_keep"])
+            self.retry(lambda: blobs.prune(params["name"], params["versions_to_keep"]))
 
     def result(self):
         """Return the name and id of the object that holds the content."""

@@ -15,7 +15,8 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.err
     ApiError,
     ClientError,
 )
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.reading import ATTEMPTS, Access
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.failover import retry_races
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.reading import Access
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.label_rules import IGNORED
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.label_table import TABLE
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.remedies import Action
@@ -24,8 +25,8 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.r
 class Declaration(Access):
     """Holds the parameters, the client and the recorded changes: `actions`, and `before` and `after` for the diff."""
 
-    def __init__(self, module):
-        client = Client(module.params["socket"], module.params["timeout"])
+    def __init__(self, module, make_client=Client):
+        client = make_client(module.params["socket"], module.params["timeout"])
         super().__init__(client, module.check_mode, module.params.get("wait_timeout"))
         self.module = module
         self.params = module.params
@@ -48,16 +49,14 @@ class Declaration(Access):
         self.warnings += [IGNORED + verdict.text for verdict in verdicts if verdict is not None]
 
     def retry(self, attempt):
-        """Call `attempt`, and retry up to ATTEMPTS calls in total if the update conflicts with another one."""
-        for count in range(ATTEMPTS):
-            noted = list(self.actions), dict(self.before), dict(self.after)
-            try:
-                return attempt()
-            except ApiError as error:
-                if not error.conflict or count + 1 == ATTEMPTS:
-                    raise
-                self.actions, self.before, self.after = noted
-        raise AssertionError("not reached")
+        """Call `attempt` again if it loses a race with another client, and record only the last call's changes."""
+        actions, before, after = self.actions, self.before, self.after
+
+        def begin():
+            self.actions, self.before, self.after = list(actions), dict(before), dict(after)
+            return attempt()
+
+        return retry_races(begin)
 
     def wait_for_level(self):
         """Wait until the cluster has this agent's feature level, if all nodes allow it. The leader raises it a moment

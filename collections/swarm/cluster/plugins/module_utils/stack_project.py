@@ -14,6 +14,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.ans
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.cli_version import pin_api_version
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import Client
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError, Kind
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.patient_client import PatientClient
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy import changes
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.checks.variables import hide_diff_values
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.data.folder_reading import (
@@ -118,7 +119,7 @@ class Stack(Declaration):
     """The module as a deployment's frontend."""
 
     def __init__(self, module: Any) -> None:
-        super().__init__(module)
+        super().__init__(module, PatientClient)
         params = self.params
         self._is_absent = params["state"] == "absent"
         stack_file = self._is_absent or params["mode"] == "stack"

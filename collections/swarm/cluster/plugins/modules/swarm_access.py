@@ -116,6 +116,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.err
     ClientError,
     Kind,
 )
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.failover import retry_races
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations import access
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_module import SwarmModule
 
@@ -199,7 +200,8 @@ def main() -> None:
         module.fail_json(msg="expires is empty; give a date or a time, or omit it")
     result: dict[str, Any] = {"changed": False}
     try:
-        {"present": declare, "granted": extend_key, "absent": remove}[params["state"]](module, client, result)
+        work = {"present": declare, "granted": extend_key, "absent": remove}[params["state"]]
+        retry_races(lambda: work(module, client, result))
     except ClientError as error:
         if error.kind == Kind.UNKNOWN_ROUTE:
             module.fail_json(msg="this cluster runs an older release, which has no access keys; upgrade it", **result)

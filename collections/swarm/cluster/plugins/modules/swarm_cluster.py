@@ -377,6 +377,8 @@ actions:
 """
 
 
+from functools import partial
+
 from ansible_collections.swarm.cluster.plugins.module_utils import label_settings
 from ansible_collections.swarm.cluster.plugins.module_utils.declare import run_and_exit
 from ansible_collections.swarm.cluster.plugins.module_utils.local_node import MEMBERSHIP_SPEC, LocalNode
@@ -550,13 +552,14 @@ class Cluster(LocalNode):
             )
 
     def _update(self, rotate):
+        blobs = Blobs(self, "secret")
         secrets = {
-            name: text and Blobs(self, "secret").present(Wanted(name, text.encode(), versioned=True))
+            name: text and self.retry(partial(blobs.present, Wanted(name, text.encode(), versioned=True)))
             for name, text in label_settings.secret_texts(self.params).items()
         }
         self.retry(lambda: self._keep(rotate, secrets))
         for name in filter(secrets.get, secrets):
-            Blobs(self, "secret").prune(name, keep=0)
+            self.retry(partial(blobs.prune, name, keep=0))
 
     def _keep(self, rotate, secrets):
         """Make one attempt to update the settings and the root certificate."""

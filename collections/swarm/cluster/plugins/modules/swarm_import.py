@@ -151,6 +151,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resourc
 )
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.cluster import find_node
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.patch import read
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.predictions import predict_refusals
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.registry_logins import (
     REGISTRY_SPEC,
     LoginOptions,
@@ -189,11 +190,11 @@ class Import(Declaration):
         exported = {secret["Name"] for secret in self.export.get("secrets") or []}
         self.skipped += [self._unknown("secret", name) for name in values if name not in exported]
         for network in self.export.get("networks") or []:
-            self._network(network)
+            self.retry(partial(self._network, network))
         for config in self.export.get("configs") or []:
-            self._config(config)
+            self.retry(partial(self._config, config))
         for secret in self.export.get("secrets") or []:
-            self._secret(secret, values.get(secret["Name"]))
+            self.retry(partial(self._secret, secret, values.get(secret["Name"])))
         ids = self._ids()
         if self.params["services"] is None:
             self._accept(list(check_secrets(self.export, ids["secret"])))
@@ -366,10 +367,15 @@ class Import(Declaration):
         image = spec["TaskTemplate"]["ContainerSpec"].get("Image", "")
         self.services.look_up(image, f"Hosts that lack it cannot run service {name}.")
         try:
-            if not self.check:
+            if self.check:  # without the task's networks, secrets and volumes, which do not exist yet
+                outline = {**spec, "Labels": {}, "TaskTemplate": {"ContainerSpec": {"Image": image}}}
+                self.warnings += predict_refusals(self.client, {"Service": outline})
+            else:
                 self.services.send(None, spec)
         except ApiError as error:  # the other services must not stay down for this one
-            self.refused.append(f"service {name} was refused: {error.reason}")
+            found = self.named("/services", name)  # the same import may run on another manager
+            if not (found and same_service(found["Spec"], spec)):
+                self.refused.append(f"service {name} was refused: {error.reason}")
         else:
             self.note(f"created service {name}", {}, {f"service {name}": image})
 

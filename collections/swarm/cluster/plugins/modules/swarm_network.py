@@ -81,6 +81,9 @@ from ansible_collections.swarm.cluster.plugins.module_utils.declare import Decla
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources import networks
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.fields import argument_spec
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.predictions import (
+    predict_removal,
+)
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.label_rules import Place
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_module import SwarmModule
 
@@ -99,7 +102,9 @@ class Network(Declaration):
             return
         name = f"network {found['Name']}"
         self.note(f"removed {name}", {name: "present"}, {name: None})
-        if not self.check:
+        if self.check:
+            self.warnings += predict_removal(name, networks.users_of(found["Id"], self.ask("/services", [])))
+        else:
             networks.remove(self, found)
 
     def result(self):
@@ -122,7 +127,7 @@ def main():
     )
     network = Network(module)
     network.warn_about_labels(Place.NETWORK)
-    run_and_exit(module, network, getattr(network, module.params["state"]))
+    run_and_exit(module, network, lambda: network.retry(getattr(network, module.params["state"])))
 
 
 if __name__ == "__main__":

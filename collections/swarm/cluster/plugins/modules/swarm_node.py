@@ -198,6 +198,9 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resourc
     node_to_remove,
 )
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.patch import Option, plan
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.predictions import (
+    REFUSED_NOW,
+)
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.routes import (
     ROUTER_LABEL,
     describe_router_problem,
@@ -256,15 +259,20 @@ class NodeState(LocalNode):
     def absent(self):
         """Remove the node's record."""
         self.guard_cluster(self.params["cluster_id"])
+        self.retry(self._remove)
+
+    def _remove(self):
         node = node_to_remove(self.ask("/nodes", []), self.name)
         if node is None:
             return
         owned = self._abandoned(node)
         if node["Spec"].get("Role") == "manager":
-            self.retry(lambda: self._demote(self.find()))
+            self._demote(node)
         self.note(f"removed {self.name}", {"node": node_summary(node)}, {"node": None})
         if not self.check:
             volume_changes.remove_node(self.client, node["ID"], abandon=bool(owned), force=self.params["force"])
+        elif node["Status"]["State"] == "ready" and not self.params["force"]:
+            self.warnings.append(f"{REFUSED_NOW}node {self.name} is not down")
 
     def joined(self):
         """Join this host to the cluster."""
@@ -323,6 +331,8 @@ class NodeState(LocalNode):
         node = self.find()
         if node is None and not self.check:
             raise ClientError(f"no node has the hostname or id {self.name}; it must join the cluster first")
+        if node is None and self.ask("/swarm"):
+            self.warnings.append(f"{REFUSED_NOW}no node has the hostname or id {self.name}")
         spec = node["Spec"] if node else {}
         params = dict(self.params, labels=wanted_labels(self.params, spec.get("Labels") or {}))
         change = plan(OPTIONS, params, spec)

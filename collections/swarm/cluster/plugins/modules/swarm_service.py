@@ -153,6 +153,10 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.err
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources import jobs
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.fields import argument_spec
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.patch import differences, read
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.predictions import (
+    REFUSED_NOW,
+    predict_refusals,
+)
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.registry_logins import (
     REGISTRY_SPEC,
     LoginOptions,
@@ -211,6 +215,9 @@ class Service(Declaration):
 
     def rolled_back(self):
         """Roll back the last update."""
+        self.retry(self._roll_back)
+
+    def _roll_back(self):
         service = self._existing()
         if service is None:
             return
@@ -233,6 +240,9 @@ class Service(Declaration):
 
     def absent(self):
         """Remove the service, and wait until its tasks are gone."""
+        self.retry(self._remove)
+
+    def _remove(self):
         service = self.services.find(self.name)
         if service is None:
             return
@@ -253,6 +263,8 @@ class Service(Declaration):
         service = self.services.find(self.name)
         if service is None and not self.check:
             raise ClientError(f"there is no service {self.name}; state: present creates it")
+        if service is None:
+            self.warnings.append(f"{REFUSED_NOW}there is no service {self.name}")
         return service
 
     def _declare_only(self, params, forced=False):
@@ -283,7 +295,9 @@ class Service(Declaration):
         elif params["state"] == "present" and self.services.is_failed_job(service):
             force(change)
             self.note(f"repeated the failed job {self.name}", change.before, change.after)
-        if self.actions and not self.check:
+        if self.actions and self.check:
+            self.warnings += predict_refusals(self.client, {"Service": change.wanted})
+        elif self.actions:
             self.services.send(service, change.wanted)
 
     def _wait(self):

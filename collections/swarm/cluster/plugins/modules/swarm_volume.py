@@ -256,7 +256,11 @@ class ManagedVolume(Declaration):
 
     def run(self) -> None:
         self.guard_cluster(self.params["cluster_id"])
-        getattr(self, self.params["state"])()
+        work = getattr(self, self.params["state"])
+        if self.params["state"] in ("present", "released", "absent"):  # the other states start a job each time
+            self.retry(work)
+        else:
+            work()
 
     def present(self) -> None:
         """Adopt or move the volume, and wait until it is ready."""

@@ -36,7 +36,7 @@ class CheckedAction(ActionBase):
             self._display.warning(warning)
         if typed.problems:
             raise AnsibleActionFail("\n".join(typed.problems))
-        self.hidden = set(sources.list_vaulted(self._task.args))
+        self.hidden = set(sources.list_vaulted(self._task.args, str(self._task.get_ds())))
         return result
 
     def call_module(self, options: dict[str, Any], task_vars: Any, in_background: bool = False) -> Any:

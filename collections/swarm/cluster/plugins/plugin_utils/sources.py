@@ -112,13 +112,15 @@ class Sources:
         # A filter such as `combine` can put another value under a key.
         return Source(node.value, place) if yaml.load(node.value, _LOADER) == value else None
 
-    def list_vaulted(self, collection: Any) -> Iterator[str]:
-        """Yield each string in a collection that comes from a vault, or whose template names such a variable."""
+    def list_vaulted(self, collection: Any, task_text: str) -> Iterator[str]:
+        """Yield each string in a collection that comes from a vault, or whose template names such a variable.
+
+        For a string without a source, the whole task counts as its template."""
         for key, value in list_entries(collection):
-            yield from self.list_vaulted(value)
+            yield from self.list_vaulted(value, task_text)
             if isinstance(value, str) or hasattr(value, "__ENCRYPTED__"):
                 source = self.find(value, collection, key)
-                template = source.text if source else ""
+                template = source.text if source else task_text
                 if template.startswith("$ANSIBLE_VAULT") or self._uses_vault([value, template], set()):
                     yield str(value)
 

@@ -15,7 +15,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 from urllib.parse import quote, urlencode
 
-from .errors import ApiError, NoAnswer, Unreachable, parse_refusal
+from .errors import ApiError, Kind, NoAnswer, Unreachable, parse_refusal
 from .polling import retry_request
 
 SOCKET = "/run/swarm-agent/docker.sock"
@@ -147,7 +147,7 @@ class Client:
             kind = Unreachable if method == "GET" else NoAnswer  # another request may have had its effect
             raise kind(f"the connection was closed ({error}); is swarm-agent running?", call) from None
         except TimeoutError:
-            raise NoAnswer(f"no answer within {self.timeout:g} s", call) from None
+            raise NoAnswer(f"no answer within {self.timeout:g} s", call, kind=Kind.TIMEOUT) from None
         except (OSError, http.client.HTTPException) as error:
             raise NoAnswer(str(error) or type(error).__name__, call) from None
 

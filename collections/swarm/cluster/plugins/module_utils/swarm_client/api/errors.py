@@ -20,6 +20,8 @@ class Kind:
     STARTING = "starting"  # the task for a backup command is starting
     CONFLICT = "conflict"  # another client changed the object after it was read
     ELECTION = "election"  # the managers are electing a leader, or this manager is starting
+    LEADER_LOST = "leader-lost"  # during the request, which may have had its effect
+    TIMEOUT = "timeout"  # the client has stopped waiting
     NO_CLUSTER = "no-cluster"
     WORKER = "worker"
     ALREADY_MEMBER = "already-member"
@@ -35,6 +37,7 @@ class Kind:
 _KINDS_BY_WORDS = (
     (Kind.CONFLICT, (409, 500), "update out of sequence"),
     (Kind.ELECTION, (500, 503), "Manager is being prepared or has trouble connecting|The swarm does not have a leader"),
+    (Kind.LEADER_LOST, (500, 503), "^raft: (leadership|this member|no elected)|^connection error: |^context deadline"),
     (Kind.NO_CLUSTER, (503,), 'Use "docker swarm init" or "docker swarm join"'),
     (Kind.WORKER, (503,), "not a swarm manager"),
     (Kind.ALREADY_MEMBER, (503,), "already part of a swarm"),

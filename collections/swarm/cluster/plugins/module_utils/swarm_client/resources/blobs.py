@@ -25,6 +25,7 @@ from ..api.client import by_name
 from ..api.errors import ClientError
 from ..rules.values import texts
 from .patch import describe_leftovers, labels_of, read
+from .predictions import predict_refusals, predict_removal
 from .routes import split_label
 
 CONTENT_LABEL = "swarm.cluster.content"
@@ -256,9 +257,11 @@ class Blobs:
         labels = texts(wanted.labels or {})
         shown = {f"{self.kind} {name}": {"labels": dict(labels), "content": shown_content(self.kind, wanted.data)}}
         self.declaration.note(f"{verb} {self.kind} {name}", {}, shown)
-        if self.declaration.check:
-            return
-        self.declaration.client.post(f"{self.path}/create", create_request(self.kind, name, wanted))
+        client, request = self.declaration.client, create_request(self.kind, name, wanted)
+        if not self.declaration.check:
+            client.post(f"{self.path}/create", request)
+        elif verb == "created":  # the object that is replaced still has the name
+            self.declaration.warnings += predict_refusals(client, {self.kind.capitalize(): request})
 
     def _remove_for_replacement(self, found):
         name = found["Spec"]["Name"]
@@ -293,5 +296,8 @@ class Blobs:
         self.declaration.note(
             f"removed {self.kind} {name}", {f"{self.kind} {name}": "present"}, {f"{self.kind} {name}": None}
         )
-        if not self.declaration.check:
+        if self.declaration.check:
+            users = users_of(self.kind, found, self.declaration.ask("/services", []))
+            self.declaration.warnings += predict_removal(f"{self.kind} {name}", users)
+        else:
             self.declaration.client.delete(f"{self.path}/{found['ID']}")

@@ -9,6 +9,7 @@ from ..api.errors import ApiError, ClientError, Kind
 from ..rules.values import texts
 from .fields import Field, options
 from .patch import describe_leftovers, plan, read
+from .predictions import predict_refusals
 
 OURS = "com.docker.network.driver.overlay."  # options that the cluster adds
 
@@ -136,6 +137,8 @@ def declare(declaration, name, params, recreate=False, exact=False):
             remove(declaration, found)
     if not declaration.check:
         create(declaration, name, create_request(name, change.wanted))
+    elif found is None:
+        declaration.warnings += predict_refusals(declaration.client, {"Network": create_request(name, change.wanted)})
 
 
 def create(declaration, name, body):

@@ -160,6 +160,7 @@ nav:
       - ansible/services.md
       - ansible/settings.md
       - ansible/data.md
+      - ansible/behaviour.md
       - ansible/troubleshooting.md
       - ansible/variables.md
       - ansible/modules.md

@@ -11,6 +11,7 @@ import shlex
 import shutil
 import subprocess
 import sys
+from importlib import metadata
 from pathlib import Path
 
 import pexpect
@@ -23,7 +24,7 @@ COMMIT = "git add --all && git -c user.name=Test -c user.email=test@example.com 
 PATIENCE = 600  # seconds for one command on a busy machine
 PIPX = "pipx==1.7.1"  # as in Debian 13
 _PACKAGED = ("pyproject.toml", "LICENSE", "README.md", "agent", "collections", "client", "playbooks", "roles")
-_ALSO_CLONED = ("monitoring", "examples")
+_ALSO_CLONED = ("monitoring", "examples", "galaxy.yml", "meta", "plugins", "site.yml")
 
 
 class Laptop:
@@ -64,6 +65,13 @@ class Laptop:
         """Replace the installation from the URL of a repository in which the version is `new`."""
         _pip("--python", self.programs / "python", "install", f"git+file://{self.repository(old, new)}")
 
+    def install_ansible(self) -> None:
+        """Put plain ansible-core on PATH."""
+        _pip(
+            "--python", self.programs / "python", "install", "pip", f"ansible-core=={metadata.version('ansible-core')}"
+        )
+        self.variables["PATH"] = f"{self.programs}:{self.variables['PATH']}"
+
     def install_pipx(self) -> None:
         """Put pipx on PATH, so that the user can install the command."""
         _pip("--python", self.programs / "python", "install", PIPX)
@@ -86,11 +94,11 @@ class Laptop:
         """Create a file as the user."""
         self.run(f"mkdir -p $(dirname {path}) && cat >{path} && chmod {mode} {path}", stdin=text)
 
-    def run(self, line: str, *, stdin: str = "", code: int | None = 0) -> Result:
+    def run(self, line: str, *, stdin: str = "", code: int | None = 0, timeout: float = PATIENCE) -> Result:
         """Run a line of shell without a terminal, and check its exit code."""
         done = subprocess.run(
             self._as_user(line), input=stdin, env=self.variables, cwd=self.cwd, capture_output=True, text=True,
-            timeout=PATIENCE, start_new_session=True,
+            timeout=timeout, start_new_session=True,
         )  # fmt: skip
         result = Result(line, done.returncode, done.stdout.rstrip("\n"), done.stderr.rstrip("\n"))
         print(result)

@@ -12,5 +12,31 @@ license:
 tags: [docker, swarm, cluster, containers, infrastructure]
 dependencies: {}
 # collections/package.py adds the links.
+# The repository's root links to this file, to meta and to plugins, so that its git URL installs the whole collection.
+# These paths start there.
 build_ignore:
-  - tests/output
+  - .*
+  - CONTRIBUTING.md
+  - Makefile
+  - ansible.cfg
+  - backups
+  - build
+  - collections/ansible_collections
+  - collections/mypy.ini
+  - collections/package.py
+  - collections/swarm/lab
+  - dist
+  - docs
+  - examples
+  - execution-environment.yml
+  - inventories
+  - mkdocs.yml
+  - molecule
+  - playbooks/demo.yml
+  - playbooks/lab.yml
+  - playbooks/roles
+  - pyproject.toml
+  - roles/lab
+  - site.yml
+  - tests
+  - web

@@ -14,6 +14,7 @@ import pytest
 import yaml
 
 import swarm_agent
+from tests.support.laptop import Laptop
 from tests.unit.collection.test_package import code_in
 
 ROOT = Path(__file__).resolve().parents[3]
@@ -72,18 +73,37 @@ def test_the_wheels_library_needs_only_pyyaml(installed, tmp_path):
     assert subprocess.check_output([sys.executable, "-ES", "-c", program], cwd=tmp_path, text=True) == "connect\n"
 
 
-def test_a_collection_from_a_git_url_has_the_library(tmp_path):
+@pytest.fixture(scope="module")
+def repository(tmp_path_factory):
+    return Laptop(tmp_path_factory.mktemp("git")).repository()
+
+
+def run_ansible(folder, *words):
+    """Run a command that sees only the collections in this folder."""
+    settings = {"ANSIBLE_HOME": str(folder), "ANSIBLE_COLLECTIONS_PATH": str(folder)}
+    environment = {**os.environ, **settings, "ANSIBLE_COLLECTIONS_SCAN_SYS_PATH": "false"}
+    command = [sys.executable, "-m", "ansible", *words]
+    done = subprocess.run(command, cwd=folder, env=environment, capture_output=True, text=True)
+    assert done.returncode == 0, done.stderr
+
+
+def install_from(url, folder):
+    run_ansible(folder, "galaxy", "collection", "install", "--force", url)
+    return folder / "ansible_collections/swarm/cluster"
+
+
+def test_a_collection_from_a_git_url_has_the_library(repository, tmp_path):
     """ansible-galaxy omits a link that leaves the collection's folder."""
-    repository, ignored = tmp_path / "repository", shutil.ignore_patterns("__pycache__")
-    for folder in ("collections", "client"):
-        shutil.copytree(ROOT / folder, repository / folder, symlinks=True, ignore=ignored)
-    commit = "git init -q && git add . && git -c user.name=test -c user.email=test@example.com commit -qm test"
-    subprocess.run(commit, shell=True, cwd=repository, check=True)
-    url = f"git+file://{repository}#/collections/swarm/cluster"
-    command = [sys.executable, "-m", "ansible", "galaxy", "collection", "install", "--force", "-p", tmp_path, url]
-    subprocess.run(
-        command, cwd=tmp_path, env={**os.environ, "ANSIBLE_HOME": str(tmp_path)}, capture_output=True, check=True
-    )
-    shutil.rmtree(repository)
-    library = tmp_path / "ansible_collections/swarm/cluster/plugins/module_utils/swarm_client"
-    assert code_in(library) == code_in(ROOT / "client/swarm_client") != set()
+    collection = install_from(f"git+file://{repository}#/collections/swarm/cluster", tmp_path)
+    assert code_in(collection / "plugins/module_utils/swarm_client") == code_in(ROOT / "client/swarm_client") != set()
+
+
+def test_the_plain_git_url_gives_what_the_wheel_gives(repository, installed, tmp_path):
+    collection = install_from(f"git+file://{repository}", tmp_path)
+    for folder in ("playbooks", "roles", "plugins", "meta", "monitoring"):
+        assert code_in(collection / folder) == code_in(installed / folder) != set()
+    ours, theirs = (runpy.run_path(str(tree / "agent" / "package.py")) for tree in (installed, collection))
+    assert theirs["sources"]().keys() == ours["sources"]().keys()
+    assert all(path.exists() for path in theirs["sources"]().values())
+    assert theirs["default_cache"]() == ours["default_cache"]()
+    run_ansible(tmp_path, "playbook", "--syntax-check", "swarm.cluster.site")

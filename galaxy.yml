@@ -1,0 +1,1 @@
+collections/swarm/cluster/galaxy.yml

@@ -118,6 +118,7 @@ ROWS = (
     ("*netcheck* U/netprobe.py", "netcheck"),
     ("collections/package.py agent/package.py pyproject.toml", "first_hour one_command laptops"),
     # The examples and the lab
+    ("examples/infrastructure/* */cluster/galaxy.yml playbooks/services.yml", "infrastructure"),
     ("examples/notes/*", "beside_compose story"),
     ("docs/start/tutorial.md Makefile A/raft/* A/manager/orchestrator/* A/*volume*", "story"),
     ("examples/notes-ha/* docs/how-to/database-failover.md", "failover"),

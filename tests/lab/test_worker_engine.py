@@ -17,6 +17,7 @@ from swarm_agent.model.objects import (
     Network,
     NetworkAttachment,
     Secret,
+    StartRecord,
     Task,
     Version,
 )
@@ -36,6 +37,7 @@ from swarm_agent.model.specs import (
     TmpfsOptions,
 )
 from swarm_agent.model.states import TaskState
+from swarm_agent.worker import listeners
 from swarm_agent.worker.engine_rules import objections
 from swarm_agent.worker.files import filesystem_of
 from tests.support.private_engine import PrivateEngine, missing
@@ -45,6 +47,12 @@ from tests.support.workerkit import Bench, make_task, wanting
 pytestmark = pytest.mark.skipif(bool(missing()), reason=missing() or "-")
 
 SECOND = 1_000_000_000
+LISTEN = """
+($port, $host) = @ARGV;
+socket(S, 2, 1, 0) && bind(S, pack("S n C4 x8", 2, $port, split(/[.]/, $host))) && listen(S, 9) or die $!;
+mkdir "/tmp/$port";
+sleep;
+"""
 OBEDIENT = ["sh", "-c", "trap 'exit 0' TERM; touch /tmp/listens; while :; do sleep 0.1; done"]
 
 
@@ -635,3 +643,40 @@ async def test_the_node_is_described_by_its_engine(bench: Bench) -> None:
 
 async def _gone(bench: Bench) -> None:
     await asyncio.to_thread(eventually, lambda: bench.containers() == [])
+
+
+@pytest.mark.parametrize("health", [["NONE"], ["CMD-SHELL", "test -e /tmp/8000"]], ids=["plain", "health check"])
+async def test_a_wrong_address_fails_a_start_unless_the_last_start_or_a_label_excuses_it(
+    bench: Bench, monkeypatch: pytest.MonkeyPatch, health: list[str]
+) -> None:
+    def make_routed(slot: int, usual: list[str], labels: dict[str, str]) -> Task:
+        network = Network(id="id3", spec=NetworkSpec(name="net3"))
+        return make_task(
+            slot=slot,
+            command=["perl", "-e", LISTEN, "5000", "127.0.0.1"],
+            healthcheck=HealthConfig(test=health, interval=SECOND),
+            networks_attachments=[NetworkAttachment(network=network, addresses=[f"10.222.3.7{slot}/24"])],
+            service_labels={"swarm.task.compose": "true", "swarm.http.host": "a.test", "swarm.http.port": "8000"}
+            | labels,
+            must_listen=True,
+            usual_start=StartRecord(addresses=usual),
+        )
+
+    monkeypatch.setattr(listeners, "PATIENCE", 2)
+    bench.engine.docker("network", "create", "--subnet", "10.222.3.0/24", "net3")
+    bench.seen.networks["id3"] = "net3"
+    excused = [make_routed(1, ["127.0.0.1:5000"], {}), make_routed(2, [], {"swarm.task.start_within": "3m"})]
+    wrong = make_routed(3, [], {})
+    try:
+        bench.assign(*excused)
+        await bench.seen.until(lambda: [row.early for row in bench.seen.rows.values()] == [True, True], "both wait")
+        bench.change(wrong)
+        assert "listens on 127.0.0.1:5000, but" in (await bench.seen.state(wrong, TaskState.FAILED)).err
+        for task in excused:
+            bench.engine.docker("exec", "-d", task.name, "perl", "-e", LISTEN, "8000", "0.0.0.0")
+            record = (await bench.seen.state(task, TaskState.RUNNING)).start
+            assert record is not None and record.addresses == ["127.0.0.1:5000"]
+    finally:
+        bench.assign()
+        await bench.seen.until(lambda: not bench.containers(), "the containers are gone")
+        bench.engine.docker("network", "rm", "net3")

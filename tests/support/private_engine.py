@@ -21,7 +21,7 @@ from pathlib import Path
 
 from tests.support.waiting import eventually
 
-TOOLS = ("sh", "sleep", "cat", "ls", "stat", "id", "env", "touch", "rm", "test", "hostname")
+TOOLS = ("perl", "sh", "sleep", "cat", "ls", "stat", "id", "env", "touch", "rm", "test", "hostname")
 IMAGE = "localhost/tiny:1"  # a worker tries to pull it, so it must not name a public registry
 
 

@@ -2,7 +2,10 @@
 
 import asyncio
 
-from swarm_agent.model.objects import Network
+from msgspec.structs import replace
+
+from swarm_agent.model.levels import V0_9
+from swarm_agent.model.objects import FeatureLevel, Network, StartRecord, Task
 from swarm_agent.model.routing.routes import HOST
 from swarm_agent.model.specs import NetworkSpec
 from tests.sim.orchestration_world import update_config
@@ -40,3 +43,20 @@ async def test_the_tasks_of_a_paused_update_must_listen_and_those_of_its_rollbac
     await w.roll_back(service)
     await updated(w, service, "rollback_completed")
     assert [one.must_listen for one in w.running(service)] == [False]
+
+
+@simulated
+async def test_a_compose_task_is_compared_with_the_last_recorded_start(w):
+    def note_start(tx):
+        task = tx.get(Task, first.id)
+        tx.update(replace(task, status=replace(task.status, start=record)))
+
+    await w.store.update(lambda tx: tx.create(FeatureLevel(id=FeatureLevel.ID, level=V0_9)))
+    assert w.running(await routed(w))[0].usual_start is None
+    service = await started(w, 1, labels={HOST: "compose.test", "swarm.task.compose": "true"})
+    (first,), record = w.running(service), StartRecord(2, ["0.0.0.0:9090"])
+    assert first.usual_start == StartRecord(180)
+    await w.store.update(note_start)
+    await w.set_image(service, "good:2")
+    await updated(w, service)
+    assert w.running(service)[0].usual_start == record

@@ -10,7 +10,6 @@ from swarm_agent.manager.orchestrator.former_routes import keep_former_routes
 from swarm_agent.manager.routes.table import FEED, route_table
 from swarm_agent.model import levels
 from swarm_agent.model.objects import Service
-from swarm_agent.model.routing.certificates import Issuers
 from swarm_agent.model.specs import ContainerSpec
 
 from .answer_check_world import AT_ONCE, LABELS, ROLLING, STOP_FIRST, with_site
@@ -28,7 +27,8 @@ class Observer:
     async def start(self, *arguments, **options):
         await self.site.create(*arguments, **options)
         self.site.w.checks.append(self._look)
-        await self.site.w.store.update(lambda tx: tx.create(Issuers(id=Issuers.ID)))
+        self.table = route_table(self.site.w.store.view())
+        self._look([])
         return self
 
     def _look(self, changes):

@@ -7,6 +7,7 @@
 - name: Find new hosts
   # A host that replace_node.yml takes out must not join again.
   hosts: "{{ 'managers:workers:!replace_leaving' if 'replace_leaving' in groups else 'managers:workers' }}"
+  strategy: linear
   become: true
   become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
@@ -25,9 +26,20 @@
         key: "add_{{ 'newcomers' if add_state.local_state in ['absent', 'inactive'] or add_state.clone | default(false) else 'members' }}"
       changed_when: false
 
+    - name: Read the membership of managers outside of this run
+      swarm.cluster.swarm_info:
+      delegate_to: "{{ item }}"
+      loop: "{{ [] if 'add_members' in groups else groups['managers'] | difference(ansible_play_hosts_all) }}"
+      run_once: true
+      check_mode: true
+      ignore_errors: true
+      ignore_unreachable: true
+      register: add_outside
+
     - name: Check that a cluster exists
       ansible.builtin.assert:
-        that: groups['add_members'] | default([]) | length > 0
+        that: >-
+          'add_members' in groups or add_outside.results | default([]) | map(attribute='control_available', default=false) is any
         fail_msg: No host of the inventory is in a cluster. Create one with {{ 'install' | swarm.cluster.remedy }}.
         quiet: true
       run_once: true
@@ -39,6 +51,7 @@
 
 - name: Add new hosts to the cluster
   hosts: add_newcomers
+  strategy: linear
   become: true
   become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false

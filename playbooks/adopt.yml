@@ -9,6 +9,7 @@
 # See docs/how-to/from-swarm.md.
 - name: Check the source
   hosts: all:localhost  # whatever --limit leaves
+  strategy: linear
   run_once: true
   any_errors_fatal: true
   gather_facts: false
@@ -40,6 +41,7 @@
 
 - name: Read the Docker Swarm
   hosts: "{{ swarm_adopt_from | default(adopt_from | default('')) or 'all:!all' }}"
+  strategy: linear
   become: true
   become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
@@ -61,6 +63,7 @@
 
 - name: Import the objects
   hosts: "{{ 'swarm_answering[0]' if 'swarm_answering' in groups else 'all:!all' }}"
+  strategy: linear
   become: true
   become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false

@@ -6,15 +6,18 @@
 # `swarmctl state set` makes such backups on a schedule.
 - name: Find a manager
   ansible.builtin.import_playbook: find_manager.yml
+  vars:
+    manager_by_delegation: true
 
 - name: Back up the cluster
-  hosts: swarm_answering[0]
+  hosts: swarm_acting[0]
+  strategy: linear
   become: true
   become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
   vars:
-    backup_name: "{{ manager_state.cluster_id }}-{{ now(utc=true).strftime('%Y%m%dT%H%M%SZ') }}.snapshot"
-    backup_swarmctl: "{{ swarm_agent_home }}/current/bin/swarmctl"
+    asked_manager: "{{ groups['swarm_answering'][0] }}"
+    backup_name: "{{ manager_cluster_id }}-{{ now(utc=true).strftime('%Y%m%dT%H%M%SZ') }}.snapshot"
     backup_folder: "{{ swarm_snapshot_folder }}"
   roles:
     - role: swarm
@@ -30,6 +33,7 @@
         backup_target: "{{ (swarm_backup_file or 'backups/' ~ backup_name) | expanduser | realpath }}"
 
     - name: Create the backup and clean up
+      delegate_to: "{{ asked_manager }}"
       block:
         # Pass the key in a file: every user on the host can read the arguments and environment of an Ansible command.
         - name: Copy the key to the host
@@ -41,7 +45,7 @@
 
         - name: Write, encrypt and check the snapshot
           ansible.builtin.command:
-            argv: ["{{ backup_swarmctl }}", snapshot, save, --key-file, "{{ backup_folder }}/snapshot.key",
+            argv: ["{{ swarm_asked_swarmctl }}", snapshot, save, --key-file, "{{ backup_folder }}/snapshot.key",
                    "{{ backup_folder }}/saved.snapshot"]
           changed_when: true
 

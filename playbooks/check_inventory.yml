@@ -1,15 +1,23 @@
 ---
-# Other playbooks import this one. Without it, a run with a wrong inventory would do nothing and succeed.
+# Other playbooks import this one. Without it, a run with a wrong inventory or --limit would do nothing and succeed.
+# The run needs one host of the pattern `check_needs`. By default, the playbook works on all managers and workers.
 - name: Check the inventory
-  hosts: localhost
+  # --limit also excludes localhost. With an empty inventory, no task would run, so the pattern itself fails.
+  hosts: >-
+    {{ 'localhost' if not ansible_limit | default('')
+       else 'localhost:all' if groups['all'] or 'localhost' in ansible_limit
+       else undef(hint='The inventory has no hosts. Check the path after -i.') }}
+  strategy: linear
   connection: local
   gather_facts: false
   tags: [always]
   tasks:
-    - name: Check that the inventory has managers
+    - name: Check that the run has its hosts
       ansible.builtin.assert:
-        that: groups['managers'] | default([]) | length > 0
-        fail_msg: >-
-          The inventory {{ ansible_inventory_sources | default([]) | join(', ') }} has no host in the group managers. Add
-          your hosts as in inventories/three-nodes.yml, or choose another file with -i.
+        that: check_problems | length == 0
+        fail_msg: "{{ check_problems | join(' ') }}"
         quiet: true
+      run_once: true
+      any_errors_fatal: true
+      vars:
+        check_problems: "{{ q('swarm.cluster.inventory_problems', check_needs | default('')) }}"

@@ -1,8 +1,14 @@
 ---
 # A demo for the lab: one service with three tasks, published on port 8080 of every host.
 # Routers also serve it as https://demo.test/.
+- name: Check the inventory
+  ansible.builtin.import_playbook: check_inventory.yml
+  vars:
+    check_needs: managers
+
 - name: Run a demo
   hosts: managers
+  strategy: linear
   become: true
   become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false

@@ -5,7 +5,8 @@
   ansible.builtin.import_playbook: find_node.yml
 
 - name: Plan the replacement
-  hosts: swarm_answering[0]
+  hosts: swarm_acting[0]
+  strategy: linear
   become: true
   become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
@@ -22,6 +23,14 @@
       {{ target_node.id not in replace_down + ['']
          and (target_node.former | length > 0 or replace_state.node_id | default('') == target_node.id) }}
   tasks:
+    - name: Check that the run has a manager and the new host
+      ansible.builtin.assert:
+        that: replace_lacking | length == 0
+        fail_msg: Add {{ replace_lacking | join(', ') }} to --limit, or omit --limit. Nothing was changed.
+        quiet: true
+      vars:
+        replace_lacking: "{{ [groups['swarm_answering'][0], swarm_replacement or target_node.host] | intersect(manager_left_out) }}"
+
     - name: Read the managed volumes
       swarm.cluster.swarm_volume_info:
       register: replace_volumes

@@ -1,17 +1,26 @@
 ---
 # Other playbooks import this one. It puts the reachable managers of the cluster into the group swarm_answering.
+# Those within --limit come first, and the run needs one of them. With `manager_by_delegation`, any host of the cluster
+# will do: the importer's plays then run on swarm_acting[0], and delegate their tasks to a manager.
+# On that host, `manager_left_out` lists the cluster's hosts outside of --limit.
 - name: Check the inventory
   ansible.builtin.import_playbook: check_inventory.yml
+  vars:
+    check_needs: "{{ 'managers:workers' if manager_by_delegation | default(false) else 'managers' }}"
 
 - name: Find managers that answer
-  hosts: managers
+  hosts: "{{ 'managers:workers' if manager_by_delegation | default(false) and ansible_limit is defined else 'managers' }}"
+  strategy: linear
   become: true
   become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
   environment: "{{ command_environment | default({}) }}"
   tags: [always]
   vars:
-    manager_states: "{{ ansible_play_hosts | map('extract', hostvars, 'manager_state') }}"
+    # Not ansible_play_hosts: add_host extends that list.
+    manager_inside: "{{ ansible_play_batch | select('in', groups['managers']) | list }}"
+    manager_names: "{{ manager_inside + manager_outside.results | default([]) | map(attribute='item') | list }}"
+    manager_states: "{{ manager_inside | map('extract', hostvars, 'manager_state') | list + manager_outside.results | default([]) }}"
   tasks:
     - name: Read the state of the managers
       swarm.cluster.swarm_info:
@@ -19,10 +28,23 @@
       ignore_errors: true  # a manager that is cut off from the others
       ignore_unreachable: true
       register: manager_state
+      when: inventory_hostname in groups['managers']
+
+    - name: Read the state of managers outside of this run
+      swarm.cluster.swarm_info:
+      delegate_to: "{{ item }}"
+      loop: "{{ groups['managers'] | default([]) | difference(ansible_play_hosts_all) }}"
+      run_once: true
+      check_mode: true
+      ignore_errors: true
+      ignore_unreachable: true
+      register: manager_outside
 
     - name: Group managers by whether they are active
-      ansible.builtin.group_by:
-        key: "swarm_{{ 'answering' if manager_state.control_available | default(false) else 'silent' }}"
+      ansible.builtin.add_host:
+        name: "{{ item }}"
+        groups: ["swarm_{{ 'answering' if manager_states[manager_names.index(item)].control_available | default(false) else 'silent' }}"]
+      loop: "{{ manager_names }}"
       changed_when: false
 
     - name: Check that the managers have a quorum
@@ -56,3 +78,23 @@
         quiet: true
       run_once: true
       any_errors_fatal: true
+
+    - name: Choose the host that acts
+      ansible.builtin.add_host:
+        name: "{{ (groups['swarm_answering'] + ansible_play_batch) | select('in', ansible_play_batch) | first }}"
+        groups: [swarm_acting]
+        manager_cluster_id: "{{ manager_states | map(attribute='cluster_id', default='') | select | first | default('') }}"
+        manager_left_out: >-
+          {{ groups['managers'] | union(groups['workers'] | default([])) | difference(ansible_play_batch)
+             if ansible_limit is defined else [] }}
+      changed_when: false
+      when: manager_by_delegation | default(false)
+
+    - name: Check that an active manager is in this run
+      ansible.builtin.assert:
+        that: groups['swarm_answering'][0] in ansible_play_batch
+        fail_msg: No manager within --limit is active. Add {{ groups['swarm_answering'][0] }}, or omit --limit.
+        quiet: true
+      run_once: true
+      any_errors_fatal: true
+      when: not manager_by_delegation | default(false)

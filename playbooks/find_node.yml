@@ -1,12 +1,15 @@
 ---
 # Other playbooks import this one. `swarm_node` is an inventory name, a hostname or a node id. If the host is in the
-# inventory, it is added to the group swarm_target. The fact target_node on swarm_answering[0] holds the node's id.
+# inventory, it is added to the group swarm_target. The fact target_node on swarm_acting[0] holds the node's id.
 - name: Find a manager
   ansible.builtin.import_playbook: find_manager.yml
+  vars:
+    manager_by_delegation: true
 
 - name: Read the node ids of hosts
   # For an inventory name, query only that host. For any other name, query all hosts.
   hosts: "{{ find_name if find_name in groups['all'] else 'managers:workers' }}"
+  strategy: linear
   become: true
   become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
@@ -32,7 +35,8 @@
       register: node_self
 
 - name: Find the node
-  hosts: swarm_answering[0]
+  hosts: swarm_acting[0]
+  strategy: linear
   become: true
   become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
@@ -52,8 +56,27 @@
       {%- endfor -%}
       {{ found }}
   tasks:
+    - name: Read the state of hosts outside of this run
+      swarm.cluster.swarm_info:
+      delegate_to: "{{ item }}"
+      loop: "{{ node_asked | intersect(manager_left_out) }}"
+      check_mode: true
+      ignore_errors: true
+      ignore_unreachable: true
+      register: node_outside
+
+    - name: Note the state of these hosts
+      ansible.builtin.set_fact:
+        node_self: "{{ item }}"
+      delegate_to: "{{ item.item }}"
+      delegate_facts: true
+      loop: "{{ node_outside.results | default([]) }}"
+      loop_control:
+        label: "{{ item.item }}"
+
     - name: List the nodes of the cluster
       swarm.cluster.swarm_node_info:
+      delegate_to: "{{ groups['swarm_answering'][0] }}"
       register: node_all
 
     - name: Find the node by name or id

@@ -2,6 +2,7 @@
 # Other playbooks import this one. The hosts in `form_hosts` form a new cluster or join the existing one.
 - name: Create the cluster or update its settings
   hosts: "{{ form_hosts | default('all:!all') }}"
+  strategy: linear
   become: true
   become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
@@ -14,6 +15,7 @@
 
 - name: Join the cluster and configure the nodes
   hosts: "{{ 'cluster_differing' if 'cluster_differing' in groups else 'all:!all' }}"
+  strategy: linear
   become: true
   become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
@@ -23,6 +25,7 @@
 
 - name: Show the cluster
   hosts: "{{ form_hosts | default('all:!all') }}"
+  strategy: linear
   become: true
   become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false

@@ -6,6 +6,7 @@
 
 - name: Check the network between hosts
   hosts: managers:workers
+  strategy: linear
   become: true
   become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false

@@ -6,21 +6,26 @@
 #   ansible-playbook playbooks/reboot.yml -e swarm_reboot_hosts=host2,host3 -e swarm_reboot_accept=volume
 - name: Find a manager
   ansible.builtin.import_playbook: find_manager.yml
+  vars:
+    manager_by_delegation: true
 
 - name: Choose the hosts
-  hosts: swarm_answering[0]
+  hosts: swarm_acting[0]
+  strategy: linear
   gather_facts: false
   environment: "{{ command_environment | default({}) }}"
   roles:
     - role: swarm
   vars:
-    reboot_known: "{{ groups['managers'] | union(groups['workers'] | default([])) }}"
+    reboot_known: "{{ groups['managers'] | union(groups['workers'] | default([])) | reject('in', manager_left_out) | list }}"
     reboot_named: "{{ swarm_reboot_hosts.split(',') if swarm_reboot_hosts is string else swarm_reboot_hosts }}"
   tasks:
     - name: Check the names of the hosts
       ansible.builtin.assert:
         that: reboot_named == ['all'] or (reboot_named | length > 0 and reboot_named is subset(reboot_known))
-        fail_msg: Set swarm_reboot_hosts to all, or to some of {{ reboot_known | sort | join(', ') }}.
+        fail_msg: >-
+          Set swarm_reboot_hosts to all, or to some of
+          {{ 'the hosts within --limit: ' if manager_left_out else '' }}{{ reboot_known | sort | join(', ') }}.
         quiet: true
 
     - name: Remember the hosts
@@ -32,6 +37,7 @@
 
 - name: Plan the reboots
   hosts: reboot_chosen
+  strategy: linear
   become: true
   become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
@@ -45,6 +51,7 @@
 
 - name: Reboot the hosts
   hosts: "{{ 'reboot_in_turn' if 'reboot_in_turn' in groups else 'all:!all' }}"
+  strategy: linear
   become: true
   become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
@@ -62,6 +69,7 @@
 
 - name: Show the cluster
   hosts: swarm_answering[0]
+  strategy: linear
   become: true
   become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false

@@ -12,6 +12,7 @@
 
 - name: Find the survivors
   hosts: managers:workers
+  strategy: linear
   become: true
   become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
@@ -104,6 +105,7 @@
 
 - name: Recover the cluster
   hosts: "{{ 'quorum_acting' if 'quorum_acting' in groups else 'all:!all' }}"
+  strategy: linear
   become: true
   become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false

@@ -9,6 +9,7 @@
 
 - name: Prepare the replacement
   hosts: swarm_answering[0]
+  strategy: linear
   become: true
   become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
@@ -115,6 +116,7 @@
 
 - name: Recover the lost node's volumes
   hosts: "{{ 'swarm_answering[0]' if 'replace_coming' in groups else 'all:!all' }}"
+  strategy: linear
   become: true
   become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
@@ -138,6 +140,13 @@
     - name: Show the cluster
       ansible.builtin.include_tasks: tasks/show_cluster.yml
 
+    - name: Warn about the firewalls outside of this run
+      ansible.builtin.debug:
+        msg: >-
+          --limit leaves out {{ manager_left_out | sort | join(', ') }}. If these hosts have firewalls, run
+          {{ 'install' | swarm.cluster.remedy }} to close them to the removed host.
+      when: manager_left_out | length > 0
+
     - name: Note which nodes stay
       ansible.builtin.add_host:
         name: "{{ inventory_hostname }}"
@@ -147,6 +156,7 @@
 
 - name: Close the firewalls to the lost host
   hosts: "{{ ['managers', 'workers'] + ['!replace_leaving'] * ('replace_leaving' in groups) if 'replace_done' in groups else 'all:!all' }}"
+  strategy: linear
   become: true
   become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false

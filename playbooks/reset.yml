@@ -8,6 +8,7 @@
 
 - name: Remove the cluster
   hosts: workers:managers
+  strategy: linear
   become: true
   become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
@@ -67,6 +68,12 @@
       register: reset_started
       failed_when: false
       when: reset_start is not skipped
+
+    - name: Protect the hosts outside of --limit
+      ansible.builtin.include_tasks: tasks/reset_limit.yml
+      when: reset_left_out | length > 0
+      vars:
+        reset_left_out: "{{ groups['managers'] | union(groups['workers'] | default([])) | difference(ansible_play_hosts_all) }}"
 
     # Hosts leave one at a time, managers last. The last manager ends the cluster, so no quorum is needed.
     - name: Leave the cluster

@@ -7,8 +7,14 @@
 # first (docker swarm leave --force). Use `docker node rm` to remove nodes that do not come back. For a host with
 # several addresses, set the one to advertise: -e swarm_restore_advertise_addr=ADDRESS.
 # For a scheduled state backup, give swarm_backup_repository instead of swarm_backup_file.
+- name: Check the inventory
+  ansible.builtin.import_playbook: check_inventory.yml
+  vars:
+    check_needs: "{{ swarm_restore_host | default(restore_host | default('managers[0]')) }}"
+
 - name: Collect the state backups that the hosts keep
   hosts: managers:workers
+  strategy: linear
   become: true
   become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
@@ -22,6 +28,7 @@
 
 - name: Restore the cluster
   hosts: "{{ swarm_restore_host | default(restore_host | default('managers[0]')) }}"
+  strategy: linear
   become: true
   become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false

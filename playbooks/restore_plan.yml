@@ -5,6 +5,7 @@
 
 - name: Check the new hosts
   hosts: managers:workers
+  strategy: linear
   become: true
   become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
@@ -31,6 +32,7 @@
 
 - name: Read the repository
   hosts: managers[0]
+  strategy: linear
   become: true
   become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false

@@ -3,6 +3,7 @@
 # are installed.
 - name: Install engine and agent
   hosts: managers:workers
+  strategy: linear
   become: true
   become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
@@ -79,6 +80,7 @@
 
 - name: Restore the volumes and turn the backups on
   hosts: "{{ 'all:!all' if ansible_check_mode else 'managers[0]' }}"
+  strategy: linear
   become: true
   become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false

@@ -8,6 +8,7 @@
 
 - name: Rotate the root certificate
   hosts: swarm_answering[0]
+  strategy: linear
   become: true
   become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false

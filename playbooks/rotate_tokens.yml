@@ -8,6 +8,7 @@
 
 - name: Replace join tokens
   hosts: swarm_answering[0]
+  strategy: linear
   become: true
   become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false

@@ -9,6 +9,7 @@
   # Ansible starts a process for each host and task. The filter and the test in this pattern make Ansible load its Jinja
   # plugins once, before these processes start. That saves a tenth of the controller's processor time.
   hosts: "{{ ['managers', 'workers'] | select('in', groups) | join(':') | default('all:!all', true) }}"
+  strategy: linear
   become: true
   become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
@@ -45,6 +46,7 @@
 
 - name: Restart the agents one by one
   hosts: "{{ 'agent_restarting' if 'agent_restarting' in groups else 'all:!all' }}"
+  strategy: linear
   become: true
   become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
@@ -63,6 +65,7 @@
 
 - name: Keep a copy of the backups off the site
   hosts: managers
+  strategy: linear
   become: true
   become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false

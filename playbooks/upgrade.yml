@@ -12,6 +12,7 @@
 
 - name: Check the hosts
   hosts: managers:workers
+  strategy: linear
   become: true
   become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
@@ -32,6 +33,7 @@
 # All at once: these agents do not run, and managers need each other for a quorum.
 - name: Repair agents that have lost their Python
   hosts: "{{ 'upgrade_stranded' if 'upgrade_stranded' in groups else 'all:!all' }}"
+  strategy: linear
   become: true
   become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
@@ -51,9 +53,12 @@
 
 - name: Find a manager
   ansible.builtin.import_playbook: find_manager.yml
+  vars:
+    manager_by_delegation: true
 
 - name: Check the cluster
   hosts: managers:workers
+  strategy: linear
   become: true
   become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
@@ -94,6 +99,7 @@
 
 - name: Upgrade workers
   hosts: "{{ 'upgrade_worker' if 'upgrade_worker' in groups else 'all:!all' }}"
+  strategy: linear
   become: true
   become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
@@ -110,6 +116,7 @@
 # Managers are always upgraded one at a time, to keep the quorum.
 - name: Upgrade managers
   hosts: upgrade_manager:upgrade_leader
+  strategy: linear
   become: true
   become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false
@@ -125,6 +132,7 @@
 
 - name: Show the cluster
   hosts: swarm_answering[0]
+  strategy: linear
   become: true
   become_method: "{{ lookup('swarm.cluster.become_method') }}"
   gather_facts: false

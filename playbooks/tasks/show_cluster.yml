@@ -6,4 +6,4 @@
 
 - name: Show the cluster
   ansible.builtin.debug:
-    msg: "{{ (shown_cluster | swarm.cluster.cluster_text(inventory_hostname)).splitlines() }}"
+    msg: "{{ (shown_cluster | swarm.cluster.cluster_text(asked_manager | default(inventory_hostname))).splitlines() }}"

@@ -14,10 +14,22 @@
   ignore_unreachable: true
   register: cluster_absent_managers
 
+- name: Look for a cluster on workers outside of this run
+  swarm.cluster.swarm_info:
+  delegate_to: "{{ item }}"
+  loop: >-
+    {{ [] if cluster_states.values() | map(attribute='control_available', default=false) is any
+       else groups['workers'] | default([]) | difference(ansible_play_hosts) }}
+  run_once: true
+  check_mode: true  # a worker may have no agent yet
+  ignore_errors: true
+  ignore_unreachable: true
+  register: cluster_absent_workers
+
 # Use a fact, because it is computed once. A variable would be computed again for each host and task.
 - name: Plan which host creates the cluster and which hosts join it
   ansible.builtin.set_fact:
-    cluster_plan: "{{ cluster_states | swarm.cluster.membership_plan(groups['managers'], cluster_nodes) }}"
+    cluster_plan: "{{ cluster_states | combine(cluster_other_members) | swarm.cluster.membership_plan(groups['managers'], cluster_nodes) }}"
   run_once: true
 
 - name: Check that all hosts belong to one cluster

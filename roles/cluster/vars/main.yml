@@ -5,6 +5,11 @@ cluster_states: >-
      | combine(dict((cluster_absent_managers.results | default([])) | map(attribute='item')
        | zip(cluster_absent_managers.results | default([])))) }}
 
+# The workers outside of this run that are in a cluster. They are asked only if no manager is.
+cluster_other_members: >-
+  {%- set found = cluster_absent_workers.results | default([]) | selectattr('node_id', 'defined') | selectattr('node_id') | list -%}
+  {{ dict(found | map(attribute='item') | zip(found)) }}
+
 # The node settings of each host, from the inventory.
 cluster_nodes: "{{ ansible_play_hosts | swarm.cluster.node_settings(hostvars) }}"
 

@@ -7,6 +7,12 @@ swarm_named_node: "{{ (node | default('') if swarm_node is mapping else swarm_no
 # The folder that the role certificates protects and reset.yml cleans.
 swarm_state_dir: "{{ swarm_certificates_state_dir or swarm_agent_settings.state_dir | default('/var/lib/swarm-agent') }}"
 
+# The command on `asked_manager`. A delegated task sees the variables of the play's host, whose home may be another.
+swarm_asked_swarmctl: >-
+  {{ swarm_agent_home ~ '/current' if asked_manager == inventory_hostname
+     else hostvars[asked_manager].swarm_agent_home ~ '/current' if 'swarm_agent_home' in hostvars[asked_manager]
+     else '/usr/local' }}/bin/swarmctl
+
 # All variables that you can set in an inventory, in group_vars or with -e, in the format of a module's argument spec.
 # `make reference` generates defaults/main.yml, the list in inventories/three-nodes.yml and docs/ansible/variables.md from
 # it. Three keys are not part of an argument spec:

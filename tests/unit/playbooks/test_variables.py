@@ -136,7 +136,7 @@ def test_an_unknown_key_ends_the_run_and_a_misspelt_name_is_reported(fleet: Flee
 
 
 def test_playbooks_and_roles_use_no_variable_that_is_not_in_the_table() -> None:
-    own = {"swarm_answering", "swarm_target", "swarm_host", "swarm_checked", *ROLE_VARIABLES}
+    own = {"swarm_acting", "swarm_answering", "swarm_target", "swarm_host", "swarm_checked", *ROLE_VARIABLES}
     files = [*(ROOT / "playbooks").rglob("*.yml"), *ROOT.glob("roles/[!l]*/**/*.yml")]
     used = {name for path in files for name in re.findall(r"\bswarm_\w+", path.read_text())}
     modules = {path.stem for path in (ROOT / "collections/swarm/cluster/plugins/modules").glob("*.py")}

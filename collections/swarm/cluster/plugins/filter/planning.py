@@ -9,7 +9,7 @@ import time
 
 from ansible.errors import AnsibleFilterError
 from ansible_collections.swarm.cluster.plugins.module_utils import netcheck
-from ansible_collections.swarm.cluster.plugins.module_utils.membership import membership_plan
+from ansible_collections.swarm.cluster.plugins.module_utils.membership import explain_reset_refusal, membership_plan
 from ansible_collections.swarm.cluster.plugins.module_utils.path_findings import path_findings
 from ansible_collections.swarm.cluster.plugins.module_utils.path_plan import admitted, path_plan
 from ansible_collections.swarm.cluster.plugins.module_utils.preflight import (
@@ -144,5 +144,6 @@ class FilterModule:
             "path_plan": path_plan,
             "public_text": public_text,
             "quorum_plan": quorum_plan.make_plan,
+            "reset_refusal": explain_reset_refusal,
             "variable_findings": variable_findings,
         }

@@ -156,3 +156,29 @@ def _cluster_problem(inside, ruling):
             f"{FORCED_LEAVE}"
         )
     return ""
+
+
+def explain_reset_refusal(hosts: dict, outside: list, managers: list) -> str:
+    """Return why `hosts` must not be reset while the hosts `outside` stay, or "". Both hold results of swarm_info."""
+    leaving = {info.get("node_id") for info in hosts.values()}
+    staying = {info["node_id"] for info in outside if info.get("node_id")}
+    listings = [info["nodes"] for info in (*hosts.values(), *outside) if info.get("nodes")]
+    needed = set()
+    for nodes in listings:
+        live = {node["id"] for node in nodes if node["state"] != "down" or node["id"] in staying}
+        if live - leaving:
+            needed |= live
+    if members := [name for name, info in hosts.items() if info.get("node_id") in needed]:
+        return (
+            f"These hosts are live members of a cluster that has other nodes: {', '.join(members)}. Nothing was "
+            f"removed. First take each out with {Action.REMOVE_HOST()}, or omit --limit to remove the whole cluster."
+        )
+    keepers = [
+        name for name in managers if name in hosts and hosts[name].get("local_state") not in ("inactive", "absent")
+    ]
+    if keepers and staying and not listings:
+        return (
+            f"No manager works, so {', '.join(keepers)} may have the last state of a cluster that has other nodes. "
+            f"Nothing was removed. See {Action.RECOVER()}. To reset a host anyway, first run on it: {FORCED_LEAVE}"
+        )
+    return ""

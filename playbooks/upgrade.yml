@@ -66,19 +66,21 @@
   roles:
     - role: swarm
   tasks:
-    - name: Check that the cluster is healthy
-      swarm.cluster.swarm_ready:
-        ignore_services: "{{ swarm_upgrade_ignore_services }}"
-        wait_timeout: "{{ swarm_upgrade_timeout | int if 'upgrade_stranded' in groups else 30 }}"
-      delegate_to: "{{ groups['swarm_answering'] | first }}"
-      run_once: true
-      any_errors_fatal: true
-
     - name: Read the cluster membership of every host
       swarm.cluster.swarm_node_info:
       delegate_to: "{{ groups['swarm_answering'] | first }}"
       run_once: true
       register: upgrade_nodes
+
+    - name: Check that the cluster is healthy
+      swarm.cluster.swarm_ready:
+        # A failed run leaves its node drained, and tasks whose volumes have stayed there wait for this run.
+        drained_slots: "{{ upgrade_nodes.nodes | selectattr('Summary.labels', 'contains', 'swarm.cluster.upgrade') | list | length > 0 }}"
+        ignore_services: "{{ swarm_upgrade_ignore_services }}"
+        wait_timeout: "{{ swarm_upgrade_timeout | int if 'upgrade_stranded' in groups else 30 }}"
+      delegate_to: "{{ groups['swarm_answering'] | first }}"
+      run_once: true
+      any_errors_fatal: true
 
     - name: Check that every host is in the cluster
       ansible.builtin.assert:

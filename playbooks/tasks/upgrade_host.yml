@@ -12,6 +12,7 @@
     version: "{{ swarm_upgrade_engine_version }}"
     packages: "{{ swarm_upgrade_engine_packages | default(omit, true) }}"
     options: "{{ swarm_engine_daemon_options }}"
+    exact: "{{ swarm_exact }}"
   check_mode: true
   # Only the task that upgrades the engine reports a change.
   changed_when: false
@@ -61,6 +62,7 @@
     version: "{{ swarm_upgrade_engine_version }}"
     packages: "{{ swarm_upgrade_engine_packages | default(omit, true) }}"
     options: "{{ swarm_engine_daemon_options }}"
+    exact: "{{ swarm_exact }}"
   when: swarm_upgrade_engine_version | length > 0
 
 - name: Upgrade the agent

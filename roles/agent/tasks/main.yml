@@ -50,6 +50,7 @@
     agent_build: >-
       {{ agent_archives.results | selectattr('item', 'eq', ansible_facts['swarm_host']['platform']) | first }}
 
+# An agent that an earlier run has broken fails here. Each retry would otherwise break one more.
 - name: Stop if a host refused the agent
   ansible.builtin.assert:
     that: agent_refusing | length == 0
@@ -59,6 +60,8 @@
   any_errors_fatal: true
   when: ansible_play_hosts | length < ansible_play_hosts_all | length
   vars:
+    agent_runs: "{{ ansible_play_hosts_all | map('extract', hostvars) | map(attribute='agent_run', default={}) | list }}"
+    agent_stop: "agent_run.{{ 'failed' if agent_runs | map(attribute='deferred', default=false) is any else 'refused' }}"
     agent_refusing: >-
-      {{ ansible_play_hosts_all | map('extract', hostvars) | selectattr('agent_run.refused', 'defined')
+      {{ ansible_play_hosts_all | map('extract', hostvars) | selectattr(agent_stop, 'defined') | selectattr(agent_stop)
          | map(attribute='inventory_hostname') | list }}

@@ -47,6 +47,19 @@
     availability: "{{ swarm_cluster_node_availability | default(omit, true) }}"
     drop_writes: "{{ swarm_drop_writes }}"
     router: "{{ swarm_router }}"
-    labels: "{{ swarm_cluster_node_labels | default(omit, true) }}"
+    labels: "{{ swarm_cluster_node_labels | default({}, true) }}"
+    labels_state: "{{ 'exact' if swarm_exact | bool else 'merge' }}"
     wait_timeout: "{{ swarm_cluster_settings.wait_timeout | default(swarm_cluster_wait_timeout) }}"
   delegate_to: "{{ cluster_plan.seed }}"
+  register: node_set
+
+- name: Warn about labels that the inventory lacks
+  ansible.builtin.debug:
+    msg: >-
+      {{ inventory_hostname }} keeps labels that swarm_cluster_node_labels lacks: {{ node_leftovers | join(', ') }}.
+      {{ 'Services are placed by them.' if swarm_exact | bool else 'With swarm_exact, those that no service uses are removed.' }}
+  when: node_leftovers | length > 0 and not (ansible_check_mode and swarm_exact | bool)
+  vars:
+    node_leftovers: >-
+      {{ node_set.node.labels | default({}) | reject('match', 'swarm[.]')
+         | reject('in', swarm_cluster_node_labels | default({}, true) | map('string') | list) | list }}

@@ -11,6 +11,7 @@
     router: "{{ swarm_router }}"
     router_address: "{{ swarm_router_address or '' }}"
     engine_options: "{{ swarm_engine_daemon_options }}"
+    engine_exact: "{{ swarm_exact }}"
     engine_packages: "{{ swarm_engine_packages }}"
     tools: "{{ swarm_agent_tools }}"
     encryption: "{{ omit if swarm_cluster_encryption == 'auto' else swarm_cluster_encryption }}"

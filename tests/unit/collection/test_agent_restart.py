@@ -1,7 +1,7 @@
 """When the module swarm_agent restarts the agent, and what it needs for that."""
 
 import pytest
-from ansible_collections.swarm.cluster.plugins.module_utils import agent_units, autolock
+from ansible_collections.swarm.cluster.plugins.module_utils import agent_units, autolock, host_state
 from ansible_collections.swarm.cluster.plugins.modules.swarm_agent import Found, plan
 
 from swarm_agent.api import listener
@@ -22,6 +22,7 @@ KEY = bytes(range(32))
         ({"previous": "v0", "activated": False}, True),
         ({"installed": False}, True),
         ({"stale_files": ["agent.toml"]}, True),
+        ({"unfinished": True}, True),
         ({"socket_lost": True}, True),
         ({"active": False}, True),
     ],
@@ -61,3 +62,11 @@ def test_a_cluster_that_does_not_tell_its_key_needs_a_given_one(tmp_path):
         with pytest.raises(autolock.UnlockError, match="set swarm_unlock_key") as refused:
             autolock.key_for_restart(silent, given)
         assert "hunter2" not in str(refused.value)
+
+
+def test_each_retry_waits_for_the_state_before_the_first_restart(tmp_path):
+    note = host_state.RestartNote(str(tmp_path / "docker.sock"))
+    note.begin(("active", []), was_running=True)
+    assert note.begin(("pending", []), was_running=True)[0] == "active"
+    assert note.begin(host_state.INACTIVE, was_running=False)[0] == "active"
+    assert note.begin(host_state.INACTIVE, was_running=True) == host_state.INACTIVE  # it has left the cluster

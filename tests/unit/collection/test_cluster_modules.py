@@ -104,6 +104,19 @@ async def test_node_labels_merge_and_replace(swarm: Door, module: Module) -> Non
     assert replaced["node"]["labels"] == {}
 
 
+async def test_exact_node_labels_keep_what_the_cluster_depends_on(swarm: Door, module: Module) -> None:
+    needed = {"swarm.cluster.upgrade": "drained", "disk": "ssd", "zone": "a"}
+    await module("swarm_node", name="first", labels={**needed, "old": "x"})
+    placement = {
+        "Constraints": ["node.labels.disk==ssd"],
+        "Preferences": [{"Spread": {"SpreadDescriptor": "node.labels.zone"}}],
+    }
+    task = {"ContainerSpec": {"Image": "localhost/db"}, "Placement": placement}
+    await swarm.call("POST", "/services/create", {"Name": "db", "TaskTemplate": task})
+    exact = await module("swarm_node", name="first", labels={"new": "y"}, labels_state="exact")
+    assert exact["node"]["labels"] == {**needed, "new": "y"}
+
+
 async def test_node_availability_in_check_mode(swarm: Door, module: Module) -> None:
     told = await module("swarm_node", check=True, name="first", availability="pause")
     assert told["diff"] == {"before": {"availability": "active"}, "after": {"availability": "pause"}}

@@ -296,3 +296,49 @@ def test_restoring_spares_a_host_gateway_that_is_in_use(host: Host, entries: lis
     host.write(log="")
     assert "systemctl restart" in str(host.run(state="restored")["warnings"])
     assert host.log == ["reload live-restore=true"] * reloads and not list(host.folder.glob("daemon.json*"))
+
+
+def test_exact_undoes_only_the_modules_own_options(host: Host) -> None:
+    host.engine("docker.io", "26.1.5")
+    host.write(**{"daemon.json": '{"debug": true, "shutdown-timeout": 5}'})
+    first = {"shutdown-timeout": 9, "insecure-registries": ["a:1"], "data-root": "/srv/docker", "mtu": 1300}
+    host.write(**{"daemon.json": json.dumps(host.run(options=first)["options"] | {"mtu": 9000})})
+    told = host.run()
+    assert not told["changed"] and "data-root, insecure-registries, shutdown-timeout." in str(told["warnings"])
+    told = host.run(exact=True)
+    kept = {"debug": True, "shutdown-timeout": 5, "data-root": "/srv/docker", "mtu": 9000, "live-restore": True}
+    assert told["options"] == kept and "restarted docker.service" in told["actions"]
+    assert not host.run(exact=True)["changed"]
+
+
+def test_other_users_cannot_read_a_proxys_password(host: Host) -> None:
+    host.engine("docker.io", "26.1.5")
+    options = {"proxies": {"http-proxy": "http://me:MARKER@proxy:3128"}}
+    for _run in range(2):
+        assert host.run(options=options)["changed"]
+        assert not any(path.stat().st_mode & 0o007 for path in host.folder.glob("daemon.json*"))
+        (host.folder / "daemon.json").chmod(0o644)  # as an earlier release has left it
+
+
+@pytest.mark.parametrize("step", ["EngineChanges.write", "reload_options", "keep_containers_stopped"])
+def test_after_failed_runs_the_change_and_the_way_back_work(
+    host: Host, monkeypatch: pytest.MonkeyPatch, step: str
+) -> None:
+    def fail(*_arguments: Any) -> None:
+        raise InterruptedError
+
+    def fail_twice(name: str, **arguments: Any) -> None:
+        with monkeypatch.context() as patch:
+            patch.setattr(f"{swarm_engine.__name__}.{name}", fail)
+            for _run in range(2):
+                with pytest.raises(InterruptedError):
+                    host.run(**arguments)
+
+    host.engine("docker.io", "26.1.5")
+    host.write(**{"daemon.json": '{"mtu": 1400}'})
+    host.run(options={"mtu": 1300})
+    fail_twice(step, options={"mtu": 1200})
+    assert "restarted docker.service" in host.run(options={"mtu": 1200})["actions"]
+    assert not host.run(options={"mtu": 1200})["changed"]
+    fail_twice("EngineChanges.finish_undo", state="restored")
+    assert host.run(state="restored")["options"] == {"mtu": 1400}

@@ -282,7 +282,7 @@ def test_an_unreachable_manager_is_neither_a_newcomer_nor_the_seed() -> None:
 @pytest.mark.parametrize(
     ("role", "availability", "labels", "differs"),
     [
-        ("worker", "", {}, False),
+        ("worker", "", {}, True),  # the role node names or removes the labels that are left over
         ("worker", "active", {"disk": "ssd", "rack": 1}, False),
         ("worker", "drain", {}, True),
         ("worker", "", {"disk": "hdd"}, True),

@@ -38,6 +38,10 @@ PLAYBOOK = """
     - swarm.cluster.swarm_export_file: {dest: "{{ file }}", export: "{{ export }}", hosts: []}
       register: poorer
       ignore_errors: true
+    - swarm.cluster.swarm_export_file:
+        {dest: "{{ file }}", export: "{{ dict(export, tasks=[]) }}", hosts: ["{{ dict(survey, anonymous={}) }}"]}
+      register: stopped
+      failed_when: "'now none runs' not in stopped.msg"
     - swarm.cluster.swarm_import: {src: "{{ file }}", secrets: {binary: 012345}}
       register: unquoted
       ignore_errors: true

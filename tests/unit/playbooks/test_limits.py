@@ -91,3 +91,10 @@ def test_a_worker_that_is_cut_off_can_be_reset(hosts):
     hosts.add("m1", member=True, dead=True)
     done = hosts.play(*RESET, "--limit", "w1")
     assert done.code == 0 and [call["host"] for call in hosts.calls("swarm_cluster")] == ["w1"], done.text
+
+
+def test_a_retry_restarts_no_agent_while_the_broken_one_fails(fleet):
+    fleet.add("m1", member=True, failing=["swarm_agent"])
+    fleet.add("m2", member=True, agent_answers=[{"deferred": True}])
+    done = fleet.play("site.yml")
+    assert "errors of m1" in done.text and len(fleet.calls("swarm_agent")) == 2, done.text[-1500:]

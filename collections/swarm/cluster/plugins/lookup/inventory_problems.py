@@ -9,7 +9,7 @@ DOCUMENTATION = r"""
 name: inventory_problems
 short_description: Find out why a playbook would miss its hosts
 description:
-  - Finds a missing inventory, a misspelt group, and a C(--limit) that leaves a playbook of this collection nothing to do.
+  - Finds a missing inventory, a misspelt group, and a C(--limit) that leaves a playbook nothing to do.
   - If the run has plays of your own, the limit may be meant for them. It then causes only a warning.
   - With C(--limit), call it in a play on all hosts.
 version_added: 0.9.0

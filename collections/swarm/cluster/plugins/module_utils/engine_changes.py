@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 from pathlib import Path
 from typing import Any
 
@@ -22,12 +23,15 @@ HOLD_DATA = frozenset(
 """With another value of these options, the engine would not find or start its present volumes, images or containers."""
 LOGGING = frozenset(("log-driver", "log-opts"))
 """The engine does not start with the options of another driver, so these are restored together or not at all."""
+_SECRET = re.compile(r'[^\s"]@|token|passw|secret', re.IGNORECASE)  # a proxy's login, or a log driver's key
 
 
 class EngineChanges:
     """The record beside the daemon.json at `config`. Creating it raises ValueError if the record is damaged.
 
     `changes` has [the owner's value, the module's value] of each option. None stands for an absent option.
+    Two more entries let a run finish what a failed one has begun. `pending` has the options that the engine may not
+    have loaded, with their values before the last write. `policies` has the restart policies to give back.
     """
 
     def __init__(self, config: str) -> None:
@@ -37,6 +41,48 @@ class EngineChanges:
         self.changes: dict[str, list[Any]] = record.get("changes", {})
         present = self._config.read_text() if self._config.exists() else None
         self._original: str | None = record.get("original", present)
+        self.pending: Options = record.get("pending", {})
+        self.policies: dict[str, Any] = record.get("policies", {})
+        for key, former in self.pending.items():
+            if engineconfig.parse(present or "").get(key) == former:  # the write has failed
+                self.changes[key][1] = former
+
+    def save(self) -> None:
+        """Write the record, or delete an empty one."""
+        record = {
+            "original": self._original,
+            "changes": self.changes,
+            "pending": self.pending,
+            "policies": self.policies,
+        }
+        if self.changes or self.policies:
+            write_atomically(self.path, json.dumps(record), 0o600)
+        else:
+            Path(self.path).unlink(missing_ok=True)
+
+    def confirm(self) -> None:
+        """Record that the engine has loaded its options."""
+        if self.pending:
+            self.pending = {}
+            self.save()
+
+    def find_leftovers(self, present: Options, wanted: Options) -> Options:
+        """Return the owner's value of each option that still has the module's, although it is no longer wanted."""
+        unwanted = self.changes.keys() - wanted.keys() - engineconfig.NEEDED.keys()
+        return {
+            key: owners
+            for key, (owners, ours) in self.changes.items()
+            if key in unwanted and owners != ours == present.get(key)
+        }
+
+    def make_exact(self, present: Options, wanted: Options) -> Options:
+        """Return `wanted` and the undoing of the leftovers, as far as an uninstall would undo them."""
+        undone = self.plan_undo(present)
+        return {key: undone.get(key) for key in self.find_leftovers(present, wanted)} | wanted
+
+    def is_exposing(self, wanted: Options) -> bool:
+        """Return whether these options have a secret, and every user can read daemon.json."""
+        return bool(_SECRET.search(json.dumps(wanted)) and self._read_mode() & 0o004)
 
     def apply(self, before: Options, after: Options) -> None:
         """Record a change of the options, and then make it."""
@@ -44,7 +90,8 @@ class EngineChanges:
             is_ours = key in self.changes and self.changes[key][1] == before.get(key)
             owners = self.changes[key][0] if is_ours else before.get(key)
             self.changes[key] = [owners, after.get(key)]
-        write_atomically(self.path, json.dumps({"original": self._original, "changes": self.changes}), 0o600)
+            self.pending[key] = before.get(key)
+        self.save()
         self.write(engineconfig.render(after))
 
     def plan_undo(self, present: Options) -> Options:
@@ -67,6 +114,9 @@ class EngineChanges:
         Path(self.path).unlink(missing_ok=True)
 
     def write(self, text: str) -> None:
-        """Replace daemon.json. It keeps its mode, because it can hold a proxy's password."""
-        mode = os.stat(self._config).st_mode & 0o777 if self._config.exists() else 0o644
-        write_atomically(str(self._config), text, mode)
+        """Replace daemon.json. It keeps its mode, but other users cannot read a secret."""
+        allowed = 0o770 if _SECRET.search(text) else 0o777
+        write_atomically(str(self._config), text, self._read_mode() & allowed)
+
+    def _read_mode(self) -> int:
+        return os.stat(self._config).st_mode & 0o777 if self._config.exists() else 0o644

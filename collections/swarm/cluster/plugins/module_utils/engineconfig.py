@@ -78,10 +78,12 @@ def changed_keys(before, after):
     return sorted(key for key in {*before, *after} if before.get(key) != after.get(key))
 
 
-def needed_action(keys):
+def needed_action(keys, after=None):
     """What a running engine needs for a change of these options: "", "reload" or "restart"."""
     if not keys:
         return ""
+    if after is not None and set(keys) - after.keys() - NEEDED.keys():
+        return "restart"  # a reload ignores an option that the file lacks
     return "reload" if RELOADABLE.issuperset(keys) else "restart"
 
 
@@ -100,7 +102,7 @@ def change(path, options, version=""):
     before = read(path)
     after = overlay(before, options)
     told = {name: after.get(name) for name in ("live-restore", "iptables", "firewall-backend")}
-    action = needed_action(changed_keys(before, after))
+    action = needed_action(changed_keys(before, after), after)
     if action and after.get("live-restore") and is_damaged_by_reload(version):
         action = "restart"
     return {"action": action, **told}

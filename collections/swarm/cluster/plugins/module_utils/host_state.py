@@ -5,6 +5,9 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+
+from ansible_collections.swarm.cluster.plugins.module_utils.files import write_atomically
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ApiError, ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.health import problems
 
@@ -41,3 +44,25 @@ def check_recovery(client, before):
         return False, "the managers have no quorum"
     new = [problem for problem in found if problem not in before[1]]
     return not new, "; ".join(new)
+
+
+class RestartNote:
+    """A file beside the agent's socket. It holds the host's state from before a restart, until the host is back.
+
+    Without it, a retry would find the new files in place, and take a host that has not returned for a finished one.
+    """
+
+    def __init__(self, socket: str) -> None:
+        self.path = Path(socket).with_name("swarm-agent.restarting")
+
+    def begin(self, before: tuple, was_running: bool) -> tuple:
+        """Return the state that the host must reach again. `before` is its present one, from `read_state`."""
+        has_left = was_running and before == INACTIVE
+        if self.path.exists() and self.path.read_text() == "active" and before[0] != "active" and not has_left:
+            return "active", None
+        write_atomically(str(self.path), before[0], 0o600)
+        return before
+
+    def finish(self) -> None:
+        """Record that the host is back."""
+        self.path.unlink(missing_ok=True)

@@ -86,12 +86,13 @@ def _twin_problem(hosts):
 
 
 def _is_as_wanted(node, manager, wanted):
-    """Whether a node of swarm_info has the role, availability and labels that the inventory sets."""
+    """Whether a node of swarm_info has the role, availability and labels that the inventory sets, and no others."""
     return (
         node is not None
         and node["role"] == ("manager" if manager else "worker")
         and wanted["availability"] in ("", node["availability"])
         and all(node["labels"].get(key) == text for key, text in texts(wanted["labels"]).items())
+        and all(key.startswith("swarm.") for key in node["labels"].keys() - texts(wanted["labels"]).keys())
     )
 
 

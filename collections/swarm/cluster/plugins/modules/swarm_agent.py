@@ -231,7 +231,12 @@ from ansible_collections.swarm.cluster.plugins.module_utils import (
 from ansible_collections.swarm.cluster.plugins.module_utils.agent_units import SERVICE, AgentUnits
 from ansible_collections.swarm.cluster.plugins.module_utils.agenthome import Home, toml
 from ansible_collections.swarm.cluster.plugins.module_utils.files import write_atomically
-from ansible_collections.swarm.cluster.plugins.module_utils.host_state import INACTIVE, check_recovery, read_state
+from ansible_collections.swarm.cluster.plugins.module_utils.host_state import (
+    INACTIVE,
+    RestartNote,
+    check_recovery,
+    read_state,
+)
 from ansible_collections.swarm.cluster.plugins.module_utils.hostfacts import complete_path
 from ansible_collections.swarm.cluster.plugins.module_utils.pageunit import PageUnit
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import SOCKET, Client
@@ -272,6 +277,7 @@ class Found(NamedTuple):
     socket_lost: bool  # the running version could use systemd's socket, but systemd does not hold it
     stale_files: list  # the files that the agent or systemd must read again
     lacks_user: bool = False  # the user of access keys
+    unfinished: bool = False  # an earlier run has failed during its restart
 
 
 class Plan(NamedTuple):
@@ -290,7 +296,7 @@ def plan(version, found):
     if not found.enabled:
         actions.append(f"enabled {SERVICE}")
     outdated = not found.installed or found.previous != version or bool(found.stale_files) or found.lacks_user
-    restart = outdated or found.socket_lost or not found.active
+    restart = outdated or found.unfinished or found.socket_lost or not found.active
     if restart:
         actions.append(f"restarted {SERVICE}" if found.active else f"started {SERVICE}")
     return Plan(restart, actions)
@@ -304,7 +310,7 @@ def state_before_restart(client):
         return INACTIVE
 
 
-def wait_for_return(module, client, before):
+def wait_for_return(module, client, before, note):
     """Wait until the host is back in its cluster. The module fails on timeout."""
     if before == INACTIVE:
         return
@@ -314,7 +320,8 @@ def wait_for_return(module, client, before):
             return
     module.fail_json(
         msg=f"The agent restarted, but this host is not back in its cluster within {module.params['wait_timeout']} "
-        f"seconds: {problem}. Check the agent's log: journalctl -u {SERVICE}"
+        f"seconds: {problem}. Check the agent's log: journalctl -u {SERVICE}\n"
+        f"Each further run waits for this host too. To go on without it, delete {note.path} there."
     )
 
 
@@ -343,7 +350,7 @@ def remove(module, home, units):
     written = [agent_units.UNIT_FILE, agent_units.SOCKET_FILE, *drop_ins]
     files = [*written, module.params["config"], setting(module, "socket", SOCKET), *home.commands()]
     state_dir = module.params["state_dir"] or ""
-    files += find_reserves(state_dir)
+    files += [*find_reserves(state_dir), str(RestartNote(setting(module, "socket", SOCKET)).path)]
     for folder, own in ((home.path, home.list_own_entries()), (state_dir, own_files.list_state_entries(state_dir))):
         files += own_files.plan_removal(folder, own)
         if os.path.isdir(folder) and folder not in files:
@@ -378,7 +385,7 @@ class Installation:
     def __init__(self, module, home, units, version, settings):
         params, socket = module.params, setting(module, "socket", SOCKET)
         self.module, self.home, self.units, self.version = module, home, units, version
-        self.client = Client(socket)
+        self.client, self.note = Client(socket), RestartNote(socket)
         self.config = TextFile(params["config"], settings, 0o600)
         own = [setting(module, name, "") for name in ("state_dir", "run_dir") if name in params["settings"]]
         writable = [folder for folder in (*own, params["engine_root"], access_user.KEYS_FOLDER) if folder]
@@ -405,6 +412,7 @@ class Installation:
             socket_lost=takes_socket and not self.socket_is_held,
             stale_files=[file.path for file in self.files if file.differs],
             lacks_user=self.user.needs_restart,
+            unfinished=self.note.path.exists(),
         )
         self.plan = plan(version, self.found)
         self.autolock = autolock.locks_on_restart(setting(module, "state_dir", STATE_DIR))
@@ -519,11 +527,14 @@ def install(module, job):
     # A locked manager is no part of the quorum, and the others may need it for their own restarts.
     if params["defer_restart"] and before != INACTIVE and before[0] != "locked":
         return {**result, "actions": [], "diff": [], "deferred": True}
+    if job.plan.restart:
+        before = job.note.begin(before, job.found.active)
     try:
         job.apply(result["actions"], key)
     except autolock.UnlockError as error:
         module.fail_json(msg=str(error))
-    wait_for_return(module, job.client, before)
+    wait_for_return(module, job.client, before, job.note)
+    job.note.finish()
     job.home.prune(params["keep"])
     return result
 

@@ -63,6 +63,13 @@ options:
       - Options to set in C(daemon.json). The value V(null) removes an option from the file.
     type: dict
     default: {}
+  exact:
+    description:
+      - Whether to undo the options that this module has set earlier, and that O(options) now lacks. Otherwise it warns.
+      - Options that you have written or edited stay. So do those that data depends on, such as C(data-root).
+    type: bool
+    default: false
+    version_added: 0.9.0
   config:
     description:
       - Path of the engine's configuration file.
@@ -227,26 +234,47 @@ def runs_another(module):
 
 
 @contextlib.contextmanager
-def keep_containers_stopped(module: SwarmModule) -> Iterator[None]:
+def keep_containers_stopped(module: SwarmModule, record: EngineChanges) -> Iterator[None]:
     """Keep a restart of the engine in the block from starting the containers that their owner has stopped."""
-    engine, policies = Client(ENGINE_SOCKET, 60), {}
+    engine = Client(ENGINE_SOCKET, 60)
     try:
         for listed in engine.get("/containers/json", all=True, filters={"status": ["exited"]}):
             name = listed["Id"][:12]
             policy = (engine.find(f"/containers/{name}/json") or {}).get("HostConfig", {}).get("RestartPolicy", {})
             if quiet := QUIET_POLICIES.get(policy.get("Name")):
-                policies[name] = policy
+                record.policies[name] = policy
+                record.save()
                 engine.post(f"/containers/{name}/update", {"RestartPolicy": {"Name": quiet}})
     except ClientError as error:
         module.warn(f"A restart of the engine may start stopped containers: {error}")
     try:
         yield
     finally:
-        for name, policy in policies.items():
-            try:
+        give_policies_back(module, record)
+
+
+def give_policies_back(module, record):
+    """Give containers their recorded restart policies. If the engine does not answer, the next run does it."""
+    engine = Client(ENGINE_SOCKET, 60)
+    for name, policy in list(record.policies.items()):
+        try:
+            if engine.find(f"/containers/{name}/json"):
                 engine.post(f"/containers/{name}/update", {"RestartPolicy": policy})
-            except ClientError as error:
-                module.warn(f"{error}. Run on this host: docker update --restart {policy['Name']} {name}")
+        except ClientError as error:
+            module.warn(f"{error}. Run on this host: docker update --restart {policy['Name']} {name}")
+        else:
+            del record.policies[name]
+            record.save()
+
+
+def choose_options(module, record, before):
+    """Return the file's new options, and warn about those that are left over."""
+    wanted, is_exact = module.params["options"], module.params["exact"]
+    after = engineconfig.overlay(before, record.make_exact(before, wanted) if is_exact else wanted)
+    if leftovers := record.find_leftovers(after, wanted):
+        advice = "Data or your own edits depend on them." if is_exact else "swarm_exact (the option exact) undoes them."
+        module.warn(f"These engine options are no longer declared, and stay: {', '.join(leftovers)}. {advice}")
+    return after
 
 
 def would_suffer_from_reload(info, options):
@@ -264,7 +292,8 @@ def would_suffer_from_reload(info, options):
 
 def turn_off_live_restore(unit, record, options):
     """Return whether the running engine has turned the option off. A reload ignores an option that the file lacks."""
-    record.write(engineconfig.render({**options, "live-restore": False}))
+    record.changes.setdefault("live-restore", [None, options.get("live-restore")])
+    record.apply(options, {**options, "live-restore": False})
     unit.do("reload")
     return any(read_engine_info().get("LiveRestoreEnabled") is False for _waited in poll(RELOAD_SECONDS, 0.1))
 
@@ -296,6 +325,7 @@ def restore(module, unit, record, before):
             f"When its containers may stop, run: systemctl restart {unit.name}"
         )
     if actions and not module.check_mode:
+        give_policies_back(module, record)
         record.finish_undo(after)
     diff = {"before": {key: before.get(key) for key in keys}, "after": {key: after.get(key) for key in keys}}
     return {"changed": bool(actions), "actions": actions, "packages": {}, "options": after, "diff": diff}
@@ -309,6 +339,7 @@ def main():
             "version": {"type": "str"},
             "packages": {"type": "list", "elements": "str"},
             "options": {"type": "dict", "default": {}},
+            "exact": {"type": "bool", "default": False},
             "config": {"type": "path", "default": "/etc/docker/daemon.json"},
             "service": {"type": "str", "default": "docker.service"},
         },
@@ -323,7 +354,7 @@ def main():
         module.fail_json(msg=f"Cannot read {path}.swarm-changes: {error}. Without that file, no option is restored.")
     if asked["state"] == "restored":
         module.exit_json(**restore(module, unit, record, before))
-    after = engineconfig.overlay(before, asked["options"])
+    after = choose_options(module, record, before)
     info = read_engine_info() if state["active"] else {}
     spares_swarm = after.get("live-restore") and engineconfig.is_in_swarm_mode(info, before)
     if spares_swarm:
@@ -332,6 +363,8 @@ def main():
         module.warn("The engine is in swarm mode, so its options stay as they are. Run this again after the switch.")
         after = before
     keys = engineconfig.changed_keys(before, after)
+    unloaded = [] if spares_swarm else [*keys, *record.pending]
+    writes = keys or (not spares_swarm and record.is_exposing(asked["options"]))
     if dockerd and not state["exists"]:
         module.fail_json(msg=f"{dockerd} exists, but the unit {unit.name} does not. Create it, or name the right unit.")
     brought = {**lacking(module, packages, dockerd), **lacking_modules(module)}
@@ -340,14 +373,17 @@ def main():
         f"replaced {name} {was[name]} by {version}" if was[name] else f"installed {name} {version}".rstrip()
         for name, version in brought.items()
     ]
-    verb = engineconfig.needed_action(keys) if state["active"] else "start"
+    verb = engineconfig.needed_action(unloaded, after) if state["active"] else "start"
     if verb != "start" and asked["version"] and not brought and runs_another(module):
         verb = "restart"
     may_restart = brought and not spares_swarm
-    reloads = state["active"] and (keys or verb == "restart" or (may_restart and not info.get("LiveRestoreEnabled")))
+    reloads = state["active"] and (
+        unloaded or verb == "restart" or (may_restart and not info.get("LiveRestoreEnabled"))
+    )
     if reloads and verb != "restart" and needs_restart_after_reload(module, info, after):
         verb = "restart"
-    actions += [f"wrote {path}"] if keys else []
+    actions += [f"wrote {path}"] if writes else []
+    actions += [f"restored the restart policy of {name}" for name in record.policies]
     if not state["enabled"]:
         actions.append(f"enabled {unit.name}")
     if verb:
@@ -367,13 +403,13 @@ def main():
         "after_header": path,
     }
     if not module.check_mode:
-        if keys:
+        if writes:
             record.apply(before, after)
         # Enable live-restore before this module or a package restarts the engine.
         if reloads:
             reload_options(module, unit, bool(after.get("live-restore")))
         is_at_risk = info and (brought or verb == "restart")
-        with keep_containers_stopped(module) if is_at_risk else contextlib.nullcontext():
+        with keep_containers_stopped(module, record) if is_at_risk else contextlib.nullcontext():
             if brought:
                 packages.install(brought, replace=bool(asked["version"]))
             if not state["enabled"]:
@@ -382,6 +418,8 @@ def main():
                 unit.do(verb)
             elif may_restart and runs_another(module):
                 unit.do("restart")
+        give_policies_back(module, record)
+        record.confirm()
     found = brought if module.check_mode else {name: packages.installed(name) for name in brought}
     module.exit_json(changed=bool(actions), actions=actions, packages=found, options=after, diff=diff)
 

@@ -72,6 +72,12 @@ options:
     type: str
     default: ""
     version_added: 0.6.0
+  engine_exact:
+    description:
+      - The option C(exact) that will be passed to M(swarm.cluster.swarm_engine).
+    type: bool
+    default: false
+    version_added: 0.9.0
   engine_options:
     description:
       - The C(daemon.json) options that will be passed to M(swarm.cluster.swarm_engine).
@@ -165,6 +171,7 @@ import os
 
 from ansible_collections.swarm.cluster.plugins.module_utils import (
     agent_python,
+    engine_changes,
     engineconfig,
     host_paths,
     hostfacts,
@@ -221,6 +228,7 @@ def main():
             "manager": {"type": "bool", "default": False},
             "router": {"type": "bool", "default": False},
             "router_address": {"type": "str", "default": ""},
+            "engine_exact": {"type": "bool", "default": False},
             "engine_options": {"type": "dict", "default": {}},
             "engine_packages": {"type": "dict", "default": {}},
             "tools": {"type": "list", "elements": "str", "default": []},
@@ -241,11 +249,12 @@ def main():
             facts["addresses"], module.params["data_path_address"], "", False, setting="swarm_cluster_data_path_address"
         )
     try:
-        facts["engine_change"] = engineconfig.change(
-            ENGINE_CONFIG, module.params["engine_options"], facts["engine_version"]
-        )
-        options = engineconfig.overlay(engineconfig.read(ENGINE_CONFIG), module.params["engine_options"])
-    except ValueError as error:
+        present, wanted = engineconfig.read(ENGINE_CONFIG), module.params["engine_options"]
+        if module.params["engine_exact"]:
+            wanted = engine_changes.EngineChanges(ENGINE_CONFIG).make_exact(present, wanted)
+        facts["engine_change"] = engineconfig.change(ENGINE_CONFIG, wanted, facts["engine_version"])
+        options = engineconfig.overlay(present, wanted)
+    except (PermissionError, ValueError) as error:
         facts["engine_change"] = {"error": f"{ENGINE_CONFIG}: {error}"}
         options = {}
     facts["manager"], facts["uses"] = module.params["manager"], hostfacts.uses(options.get("dns"))

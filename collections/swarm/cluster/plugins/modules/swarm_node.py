@@ -62,8 +62,10 @@ options:
     description:
       - V(merge) adds O(labels) to the existing labels. V(replace) also removes all other labels, except
         C(swarm.http.router).
+      - V(exact) removes the other labels too, but keeps those that begin with C(swarm.), and those that a service's
+        constraints or preferences name.
     type: str
-    choices: [merge, replace]
+    choices: [merge, replace, exact]
     default: merge
   labels_to_remove:
     description:
@@ -182,6 +184,8 @@ actions:
   sample: [set availability of host2 to drain]
 """
 
+import re
+
 from ansible_collections.swarm.cluster.plugins.module_utils.declare import run_and_exit
 from ansible_collections.swarm.cluster.plugins.module_utils.local_node import (
     MEMBERSHIP_SPEC,
@@ -218,7 +222,13 @@ OPTIONS = (
 )
 
 
-def wanted_labels(params, current):
+def list_placement_labels(services: list[dict]) -> set[str]:
+    """Return the names of the node labels that decide where these services run."""
+    placements = [service["Spec"]["TaskTemplate"].get("Placement") for service in services]
+    return set(re.findall(r"node\.labels\.([\w./-]+)", str(placements), re.IGNORECASE))
+
+
+def wanted_labels(params, current, in_use=()):
     """Return all desired labels of the node, or None if no label option is given."""
     router, given = params.get("router"), texts(params["labels"])
     has_labels = params["labels"] is not None or params["labels_to_remove"] is not None
@@ -228,6 +238,8 @@ def wanted_labels(params, current):
         raise ClientError(f"remove the label {ROUTER_LABEL}: the option router (the variable swarm_router) sets it")
     replaces = has_labels and params["labels_state"] == "replace"
     kept = {key: value for key, value in current.items() if (router is None if key == ROUTER_LABEL else not replaces)}
+    if params["labels"] is not None and params["labels_state"] == "exact":
+        kept = {key: value for key, value in kept.items() if key.startswith("swarm.") or key in in_use}
     kept.update({**given, ROUTER_LABEL: "true"} if router else given)
     return {key: value for key, value in kept.items() if key not in (params["labels_to_remove"] or [])}
 
@@ -334,7 +346,8 @@ class NodeState(LocalNode):
         if node is None and self.ask("/swarm"):
             self.warnings.append(f"{REFUSED_NOW}no node has the hostname or id {self.name}")
         spec = node["Spec"] if node else {}
-        params = dict(self.params, labels=wanted_labels(self.params, spec.get("Labels") or {}))
+        in_use = list_placement_labels(self.ask("/services", [])) if self.params["labels_state"] == "exact" else ()
+        params = dict(self.params, labels=wanted_labels(self.params, spec.get("Labels") or {}, in_use))
         change = plan(OPTIONS, params, spec)
         if node and change.after.get("role") == "worker":
             self._guard(node)
@@ -396,7 +409,7 @@ def main():
             "role": {"type": "str", "choices": ["manager", "worker"]},
             "availability": {"type": "str", "choices": ["active", "pause", "drain"]},
             "labels": {"type": "dict"},
-            "labels_state": {"type": "str", "choices": ["merge", "replace"], "default": "merge"},
+            "labels_state": {"type": "str", "choices": ["merge", "replace", "exact"], "default": "merge"},
             "labels_to_remove": {"type": "list", "elements": "str"},
             "tokens": {"type": "dict", "no_log": True},
             "router": {"type": "bool"},

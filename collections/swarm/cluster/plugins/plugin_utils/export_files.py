@@ -29,6 +29,10 @@ def read_export(loader: Any, path: str) -> Json:
         raise AnsibleActionFail(f"cannot read the export {path}: {error}") from None
 
 
+def _has_running_tasks(content: Json) -> bool:
+    return any(task["State"] == "running" for task in content["export"].get("tasks", ()))
+
+
 def write_export(loader: Any, path: str, content: Json, check: bool) -> bool:
     """Write an export file atomically, and return whether that changes it. Raises AnsibleActionFail."""
     file = Path(path).expanduser()
@@ -43,6 +47,8 @@ def write_export(loader: Any, path: str, content: Json, check: bool) -> bool:
             raise AnsibleActionFail(
                 f"{path} has secrets that the new export lacks: {', '.join(lost)}; choose another file"
             )
+        if _has_running_tasks(former) and not _has_running_tasks(content):
+            raise AnsibleActionFail(f"{path} says where the tasks ran, and now none runs; choose another file")
     if check:
         return True
     try:

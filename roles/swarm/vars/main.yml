@@ -453,7 +453,7 @@ swarm_variables:
   swarm_exact:
     description: >-
       Whether deleting a line undoes it. C(services.yml) then resets the options that an item omits, and prunes its
-      stacks. Otherwise a warning names what is left over.
+      stacks. C(site.yml) removes node labels and engine options. Otherwise a warning names what is left over.
     type: bool
     default: false
   swarm_with_registry_auth:

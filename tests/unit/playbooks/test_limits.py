@@ -98,3 +98,11 @@ def test_a_retry_restarts_no_agent_while_the_broken_one_fails(fleet):
     fleet.add("m2", member=True, agent_answers=[{"deferred": True}])
     done = fleet.play("site.yml")
     assert "errors of m1" in done.text and len(fleet.calls("swarm_agent")) == 2, done.text[-1500:]
+
+
+def test_the_check_of_variables_names_labels_that_yaml_has_changed(hosts):
+    (hosts.folder / "host_vars").mkdir()
+    (hosts.folder / "host_vars" / "w1.yml").write_text("swarm_cluster_node_labels: {gpu: yes, os: 24.10, rack: 1}")
+    done = hosts.play("site.yml")
+    assert "labels.gpu" in done.text and "labels.os" in done.text and "labels.rack" not in done.text, done.text
+    assert done.code != 0 and not hosts.calls("swarm_host_facts")

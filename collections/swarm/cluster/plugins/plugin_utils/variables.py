@@ -16,6 +16,7 @@ from ansible.errors import AnsibleError
 from ansible.module_utils.common.arg_spec import ArgumentSpecValidator
 from ansible.module_utils.parsing.convert_bool import boolean
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules import router_vrrp
+from ansible_collections.swarm.cluster.plugins.plugin_utils.typed_values import TypedValues
 
 PREFIX = "swarm_"
 
@@ -63,6 +64,16 @@ def key_problems(name, found, option):
     return problems
 
 
+def label_problems(labels: object) -> list[str]:
+    """One sentence for each node label whose text YAML has changed. The node's task warns of doubtful ones."""
+    if not isinstance(labels, Mapping):
+        return []
+    name, typed = "swarm_cluster_node_labels", TypedValues()
+    typed.check_texts(labels, name)
+    booleans = [key for key, found in labels.items() if isinstance(found, bool)]  # the module refuses even `true`
+    return typed.problems or [f"{name}.{key} is read as a boolean: put it in quotes" for key in booleans]
+
+
 def host_problems(variables, table):
     """One sentence for each problem in a host's variables."""
     options = {name_in_use(variables, name, option): option for name, option in table.items()}
@@ -75,6 +86,7 @@ def host_problems(variables, table):
     return [
         *ArgumentSpecValidator(spec).validate(outlines).error_messages,
         *(problem for name, found in given.items() for problem in key_problems(name, found, options[name])),
+        *label_problems(setting(variables, "swarm_cluster_node_labels", {})),
     ]
 
 

@@ -21,6 +21,7 @@ ENGINE_FIXTURES = frozenset({"real_door", "real_swarm"})
 
 ROWS = (
     # Unit tests that run whole playbooks or build packages.
+    ("tests/unit/playbooks/test_limits.py", "deep"),  # runs every playbook three times
     ("tests/unit/playbooks/*", "test"),
     ("tests/unit/collection/test_agent_archive.py", "test"),
     ("tests/unit/collection/test_env_modules.py", "test"),

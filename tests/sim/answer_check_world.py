@@ -12,7 +12,8 @@ from unittest import mock
 from msgspec.structs import replace
 
 from swarm_agent.manager import history
-from swarm_agent.manager.control.services import with_new_spec
+from swarm_agent.manager.control.services import create_service, with_new_spec
+from swarm_agent.manager.orchestrator.former_routes import keep_former_routes
 from swarm_agent.manager.routes import table
 from swarm_agent.manager.routes.answer_check_orders import FEED
 from swarm_agent.manager.routes.site_checks import SiteChecks
@@ -49,10 +50,11 @@ class Request(str):
     """The path that a task receives, with the `headers`, the `task_id`, and the task's `age` in seconds."""
 
 
-class Slow(NamedTuple):
+class Page(NamedTuple):
     """Status 200 after some time."""
 
-    seconds: float
+    seconds: float = 0
+    text: str = "Welcome"
 
 
 class Router:
@@ -85,11 +87,12 @@ class Router:
         if route is None or route.rules.allow:  # no visitor is on an allowlist
             return "router", Answer(403 if route else 404)
         if not (servers := self.select_servers(route.service_id)):
+            site.waits += 1
             return None
         task_id = site.w.rng.choice(servers).task_id
         headers = {"Host": host, "Accept-Language": "de"}
         answer = site.answer(task_id, path.removeprefix(route.stripped_prefix) or "/", headers)
-        answer = Answer(200) if isinstance(answer, Slow) else answer
+        answer = Answer(200) if isinstance(answer, Page) else answer
         self._silences[task_id] += Silence(1, answer.status in (HANGS, ABANDONED), answer.status == ABANDONED)
         if answer.status not in (HANGS, ABANDONED):
             tally = Tally(1, is_failure(answer.status) or bool(answer.flaw))
@@ -98,7 +101,8 @@ class Router:
         return site.images[task_id], answer
 
     def select_servers(self, service_id):
-        return self.answer_checks.standby.select(self.site.by_service[service_id])
+        servers, withheld = self.site.by_service[service_id], self.site.table.withheld
+        return self.answer_checks.standby.select(tuple(server for server in servers if server.task_id not in withheld))
 
     def reload(self):
         """HAProxy loses its counts by path."""
@@ -129,7 +133,7 @@ class Site:
         self.site_checks = SiteChecks(w.store, w.reports)
         self.entry_id = ""
         self.routers = [Router(self, node_id) for node_id in w.node_ids[:2]]
-        self.visits = []
+        self.visits, self.waits = [], 0
         self.probes = Counter()
 
     async def create(self, config=ROLLING, replicas=2, labels=LABELS, level=levels.CURRENT, **fields):
@@ -156,6 +160,13 @@ class Site:
         service_id = await self.w.create(image, replicas, name=f"shop_{name}", labels=labels, **fields)
         await self.change(of=service_id)  # the world numbers its first spec as the API numbers the second
         return service_id
+
+    async def add_successor(self, name, image):
+        """Create a service that takes over the routes of the first, and return its id."""
+        spec = self.w.service(self.id).spec
+        template = replace(spec.task_template, container_spec=ContainerSpec(image=image))
+        spec = replace(spec, name=f"shop_{name}", task_template=template)
+        return (await self.w.store.update(lambda tx: create_service(tx, spec, rng=self.w.rng, shares_routes=True))).id
 
     def _follow(self, changes):
         view, self.by_service = self.w.store.view(), {}
@@ -196,7 +207,7 @@ class Site:
         await asyncio.sleep(0.01)
         self.probes[path] += 1
         answer = self.answer(server.task_id, path, headers)
-        if isinstance(answer, Slow):
+        if isinstance(answer, Page):
             return await asyncio.sleep(answer.seconds, Answer(200))
         if answer.status in (HANGS, ABANDONED):
             await asyncio.Event().wait()
@@ -220,7 +231,8 @@ class Site:
             service = tx.get(Service, of or self.id)
             template = service.spec.task_template
             template = replace(template, container_spec=ContainerSpec(image=image)) if image else template
-            tx.update(with_new_spec(service, replace(service.spec, task_template=template, **fields), tx.now))
+            changed = with_new_spec(service, replace(service.spec, task_template=template, **fields), tx.now)
+            tx.update(keep_former_routes(tx, service, changed))
 
         await self.w.store.update(update)
 
@@ -268,20 +280,24 @@ class Site:
                     return result
                 await asyncio.sleep(0.25)
 
-    async def watch(self, *service_ids):
-        """Check the site from when these updated services are live, until their updates end."""
+    def is_live(self, service_id):
+        """Return whether only the service's current image gets requests."""
+        image = self.w.service(service_id).spec.task_template.container_spec.image
+        return {self.images[server.task_id] for server in self.routers[0].select_servers(service_id)} == {image}
 
-        def is_live(service_id):
-            image = self.w.service(service_id).spec.task_template.container_spec.image
-            return {self.images[server.task_id] for server in self.routers[0].select_servers(service_id)} == {image}
+    def is_ready(self, service_id):
+        check = self.w.service(service_id).answer_check
+        is_checked = check is None or check.state != "checking"
+        return is_checked and self.w.status(service_id) not in ("updating", "rollback_started")
 
-        def is_ready():
-            return all(self.w.status(one) not in ("updating", "rollback_started") for one in service_ids)
-
-        await self.w.until(lambda: all(map(is_live, service_ids)), 400)
-        return await self.poll(is_ready=is_ready)
+    async def watch(self, service_id):
+        """Check the site from when an updated service is live, until its update ends."""
+        await self.w.until(lambda: self.is_live(service_id), 400)
+        return await self.poll(is_ready=lambda: self.is_ready(service_id))
 
     async def end(self, result):
+        for service in history.services_of(self.w.store.view(), "shop"):
+            await self.w.store.update(functools.partial(history.keep, self.entry_id, service))
         return await self.w.store.update(lambda tx: history.finish(tx, self.entry_id, DeploymentResult(result)))
 
     @property

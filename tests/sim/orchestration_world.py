@@ -67,6 +67,7 @@ from .virtual_time import clock
 S = TaskState
 replace = msgspec.structs.replace
 DETECT = 4.0
+EXIT_ERROR = "task: non-zero exit (1)"
 
 
 class World:
@@ -500,14 +501,14 @@ class Host:
             return True
         return False
 
-    async def kill(self, task_id: str) -> None:
+    async def kill(self, task_id: str, err: str = EXIT_ERROR) -> None:
         """Kill the task's process."""
         if task_id in self.containers:
-            await self._fail(task_id)
+            await self._fail(task_id, err)
 
-    async def _fail(self, task_id: str) -> None:
+    async def _fail(self, task_id: str, err: str = EXIT_ERROR) -> None:
         self.containers.discard(task_id)
-        await self._become(task_id, S.FAILED, "started", err="task: non-zero exit (1)")
+        await self._become(task_id, S.FAILED, "started", err=err)
 
     async def _become(self, task_id: str, state: TaskState, message: str, err: str = "") -> None:
         known = self._known.get(task_id)

@@ -407,7 +407,8 @@ async def test_the_old_version_may_recover_first_from_an_outage_of_both(site):
 
 @with_site
 async def test_a_version_that_fails_most_requests_is_doubtful_even_if_the_old_one_failed_many(site):
-    site.versions["v1"] = lambda path: 500 if path == "/a" else 200
+    statuses = itertools.cycle([200, 500])
+    site.versions["v1"] = lambda path: 200 if path == "/" else next(statuses)
     await site.create(AT_ONCE)
     site.invite(30, ["/a", "/b"])
     await asyncio.sleep(10)

@@ -32,6 +32,15 @@ def parse_paths(table: str, service_id: str) -> dict[str, Tally]:
     return paths
 
 
+def _measure_broken_share(before: Tally, paths: Mapping[str, Tally]) -> float:
+    """Return the share of the past requests that failed on paths which hardly ever worked."""
+    failed = sum(tally.failed for tally in paths.values())
+    credible = sum(
+        min(tally.failed, FAILURES_PER_GOOD_ANSWER * (tally.requests - tally.failed) + 1) for tally in paths.values()
+    )
+    return before.share * (failed - credible) / failed if failed else 0.0
+
+
 class RecentPast:
     """The requests that each task has had lately."""
 
@@ -66,7 +75,7 @@ class AnswerCounts:
     def __init__(self, before: Tally, usual_rate: float, paths: Mapping[str, Tally]) -> None:
         self.new = self._old = self._burst = Tally()
         self._before, self._first_paths = before, paths
-        self._usual_rate = usual_rate
+        self._usual_rate, self._broken_share = usual_rate, _measure_broken_share(before, paths)
         self._first_request: tuple[float, int] | None = None  # to a new task: its time, and the good answers until then
         self._blamed = 0
         self._totals: deque[tuple[float, Tally]] = deque()  # of the last BURST seconds
@@ -82,7 +91,13 @@ class AnswerCounts:
         self._blamed = max(self._blamed, min(self.new.failed, credible))
         excused = self.new.failed - self._blamed
         self._find_burst(self.new - Tally(excused, excused), now)
-        return AnswerFindings(new=self.new, old=self._old, before=self._before, excused=excused, burst=self._burst)
+        old, before = self._omit_broken_paths(self._old), self._omit_broken_paths(self._before)
+        return AnswerFindings(new=self.new, old=old, before=before, excused=excused, burst=self._burst)
+
+    def _omit_broken_paths(self, old: Tally) -> Tally:
+        """A path that the old version always failed must not excuse the new version's failures on other paths."""
+        broken = min(int(old.requests * self._broken_share), old.failed)
+        return old - Tally(broken, broken)
 
     def _have_good_answers_ceased(self, now: float) -> bool:
         if not self.new.requests:

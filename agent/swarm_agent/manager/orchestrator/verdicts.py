@@ -189,7 +189,11 @@ def _describe_reply(reply: ProbeReply) -> str:
     if reply.overdue and not reply.failures:
         return "is slow to answer"
     if reply.tally.failed > reply.failures:
-        return f"failed {reply.tally.failed} of {format_count(reply.tally.requests, 'probe')}"
+        return f"failed {reply.tally.failed} of {reply.tally.requests} probes and last {_describe_answer(reply)}"
+    return _describe_answer(reply)
+
+
+def _describe_answer(reply: ProbeReply) -> str:
     if reply.flaw is Flaw.LOOP:
         return "redirected in a loop"
     if reply.status == NO_ANSWER:

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from swarm_agent.manager import history
 from swarm_agent.manager.control import levels
+from swarm_agent.manager.control.route_versions import find_served
 from swarm_agent.manager.control.routes import claimants, route_owner
 from swarm_agent.manager.feeds import Feed
 from swarm_agent.manager.orchestrator.answer_checks import is_being_checked
@@ -83,7 +84,8 @@ def list_site_orders(view: Reader, entry: Deployment) -> list[AnswerCheckOrder]:
     """Return an order for each service that the entry's site check judges."""
     if entry.site is None:
         return []
-    services = [service for service in history.services_of(view, entry.stack) if _is_part_of_site(view, service)]
+    served = (find_served(view, service) for service in history.services_of(view, entry.stack))
+    services = [service for service in served if _is_part_of_site(view, service)]
     services.sort(key=lambda service: service.spec.name)
     routes, question, orders = _list_routes(view, services), entry.site.question, []
     for service in services:

@@ -63,6 +63,7 @@ ROWS = (
     ("A/model/* A/store/* A/manager/level_raiser.py tests/releases/*", "upgrade_from_release"),
     ("A/node/* A/raft/* A/store/*", "managers failures linearizability"),
     ("A/router/* A/model/routing/*", "router router_* real_servers"),
+    ("A/*/site_checks.py A/router/probes.py", "bad_releases"),
     (
         "A/*answer_check* A/*/standby.py A/manager/orchestrator/verdicts.py A/*/tallies.py L/deploy/progress.py",
         "bad_releases",

@@ -99,6 +99,7 @@ ROWS = (
     ("L/operations/recovery* playbooks/tasks/recover_nodes.yml", "lost_cluster"),
     ("U/adoption* P/*/*export* P/*/swarm_import.py playbooks/adopt.yml docs/how-to/from-swarm.md", "from_swarm"),
     ("playbooks/* roles/*", "playbook_lint"),
+    ("playbooks/* roles/cluster/* P/lookup/inventory_problems.py P/plugin_utils/run_scope.py", "limits"),
     ("playbooks/* roles/cluster/* roles/node/* U/membership.py", "site verbs"),
     ("roles/preflight/* U/preflight.py U/hostfacts.py U/supported.py", "preflight"),
     ("U/system_* P/action/swarm_host_facts.py", "preflight system_updates"),

@@ -8,6 +8,7 @@ from unittest.mock import Mock
 
 import pytest
 from ansible_collections.swarm.cluster.plugins.module_utils import host_state
+from ansible_collections.swarm.cluster.plugins.module_utils.host_state import RestartNote
 from ansible_collections.swarm.cluster.plugins.modules.swarm_agent import wait_for_return
 
 from swarm_client.api.client import Client
@@ -70,7 +71,7 @@ def test_an_agent_that_does_not_answer_yet_is_not_back() -> None:
 
 def test_the_module_fails_only_if_the_host_stays_away() -> None:
     module = Mock(params={"wait_timeout": 0})
-    wait_for_return(module, Agent([manager("a")]), ("active", []))
+    wait_for_return(module, Agent([manager("a")]), ("active", []), RestartNote("docker.sock"))
     module.fail_json.assert_not_called()
-    wait_for_return(module, Agent([], state="pending"), ("active", []))
+    wait_for_return(module, Agent([], state="pending"), ("active", []), RestartNote("docker.sock"))
     assert "its state is pending" in module.fail_json.call_args.kwargs["msg"]

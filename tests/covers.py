@@ -66,8 +66,7 @@ ROWS = (
     ("A/*/site_checks.py A/router/probes.py", "bad_releases"),
     (
         "A/*answer_check* A/*/standby.py A/manager/orchestrator/verdicts.py A/*/tallies.py L/deploy/progress.py",
-        "bad_releases",
-        "whole_release",
+        "bad_releases whole_release",
     ),
     ("A/*floating* U/router_address.py L/rules/router_vrrp.py", "floating_address failover"),
     ("L/deploy/moving/* A/*/originals.py U/moved_data.py docs/how-to/from-compose.md", "used_host moved_data"),

@@ -90,6 +90,7 @@ class Sources:
         self._loader = loader or DataLoader()
         self.variables = variables or {}
         self._files = {"": _File()}
+        self._vaulted: dict[str, bool] = {}  # by template
 
     def find(self, value: Any, parent: Any = None, key: Any = None) -> Source | None:
         """Return the source of `value`, which is `parent[key]`. For a computed value, that is its template."""
@@ -121,7 +122,9 @@ class Sources:
             if isinstance(value, str) or hasattr(value, "__ENCRYPTED__"):
                 source = self.find(value, collection, key)
                 template = source.text if source else task_text
-                if template.startswith("$ANSIBLE_VAULT") or self._uses_vault([value, template], set()):
+                if template not in self._vaulted:
+                    self._vaulted[template] = "$ANSIBLE_VAULT" in template or self._uses_vault(template, set())
+                if self._vaulted[template] or self._uses_vault(value, set()):
                     yield str(value)
 
     def _uses_vault(self, value: Any, seen: set[str]) -> bool:

@@ -112,7 +112,7 @@ class TypedValues:
         for name in re.findall(r"\{\{ *([\w.]+) *\}\}", source.text if source else ""):
             value: Any = self._sources.variables
             for part in name.split("."):
-                value = value.get(part) if isinstance(value, Mapping) else None
+                value = value.get(part) if isinstance(value, dict) else None
             typed = self._sources.find(value) if isinstance(value, int) else None
             if (isinstance(value, float) or (typed and not typed.is_string)) and str(value) in text:
                 self._check_text(value, f"the variable {name} in {path}")

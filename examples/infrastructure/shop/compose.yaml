@@ -3,6 +3,7 @@ services:
   web:
     image: ${IMAGE}
     command: [httpd, -f, -h, /www, -c, /run/secrets/staff_login]
+    restart: always
     secrets: [staff_login]
     configs:
       - {source: welcome, target: /www/index.html}

@@ -83,7 +83,7 @@ def write_move(project, is_moved, **more):
     )
 
 
-async def test_a_move_that_opens_a_path_says_so_in_the_plan_and_after_a_failure(
+async def test_a_move_that_opens_a_path_says_so_in_the_plan_and_a_failure_closes_it(
     upgraded, project, stack, command, monkeypatch
 ):
     def refuse_new(services, service, *arguments, send=Services.send, **more):
@@ -99,7 +99,8 @@ async def test_a_move_that_opens_a_path_says_so_in_the_plan_and_after_a_failure(
     assert "loses the guard" not in output
     monkeypatch.setattr(Watch, "compute_status", lambda *_: Status(READY, ""))
     monkeypatch.setattr(Services, "send", refuse_new)
-    assert re.search(r"shop_app has lost .*swarm\.http\.routes\.admin\.allow at a\.test/admin", (await command())[1])
+    output = (await command())[1]
+    assert "rolled back to the old version: shop_app" in output and "has lost" not in output
 
 
 @pytest.mark.parametrize(("stacks", "query", "status"), [("aa", "1", 201), ("aa", "0", 409), ("ab", "1", 409)])

@@ -11,6 +11,7 @@ from ...resources.stack_successors import list_common_data
 from .. import progress
 from ..data import stores
 from ..state import State
+from ..traffic.guards import find_lost_guards
 
 
 def find_staying(state: State, former: dict[str, Json], actions: Mapping[str, str]) -> dict[str, str]:
@@ -19,10 +20,12 @@ def find_staying(state: State, former: dict[str, Json], actions: Mapping[str, st
     reasons = {}
     for name, service in state.services.items():
         spec, action = service["Spec"], actions.get(name, "")
-        if spec == read(former.get(name), "Spec"):
+        if spec == (old := read(former.get(name), "Spec")):
             continue
         if action in ("pause", "continue"):
             reasons[name] = f"its failure_action is {action}"
+        elif old and old["TaskTemplate"] == spec["TaskTemplate"] and _has_only_gained_guards(old, spec):
+            reasons[name] = "it still runs the old version, and would lose a new guard"
         elif not progress.runs_once(service) and (source := _find_reopened_data(spec, former, state)):
             reason = f"its new image may have converted the data in {source}"
             if stores.is_database(spec):
@@ -30,6 +33,10 @@ def find_staying(state: State, former: dict[str, Json], actions: Mapping[str, st
             elif not action and not stores.is_application(spec, (it["Spec"] for it in state.services.values())):
                 reasons[name] = f"{reason}; if it never does, write deploy.update_config.failure_action: rollback"
     return reasons
+
+
+def _has_only_gained_guards(old: Json, new: Json) -> bool:
+    return bool(find_lost_guards(new, old)) and not find_lost_guards(old, new)
 
 
 def _find_reopened_data(spec: Json, former: dict[str, Json], state: State) -> str:

@@ -121,7 +121,10 @@ class Applier:
                 )
             case Step.SCALE:
                 scaled = {**spec, "Mode": {"Replicated": {"Replicas": withdrawal.replicas}}}
-                self._client.post(f"{path}/update", scaled, version=version)
+                write_once(
+                    lambda: self._client.post(f"{path}/update", scaled, version=version),
+                    lambda: read(self._client.get(path), "Spec.Mode") == scaled["Mode"],
+                )
 
     def read_start_time(self) -> str:
         """Return when the lock was taken, by the cluster's clock."""

@@ -41,7 +41,7 @@ PLAYBOOK = """
     - swarm.cluster.swarm_export_file:
         {dest: "{{ file }}", export: "{{ dict(export, tasks=[]) }}", hosts: ["{{ dict(survey, anonymous={}) }}"]}
       register: stopped
-      failed_when: "'now none runs' not in stopped.msg"
+      ignore_errors: true
     - swarm.cluster.swarm_import: {src: "{{ file }}", secrets: {binary: 012345}}
       register: unquoted
       ignore_errors: true
@@ -52,6 +52,7 @@ PLAYBOOK = """
     - assert:
         that:
           - poorer is failed and 'choose another file' in poorer.msg
+          - stopped is failed and 'now none runs' in stopped.msg
           - unquoted is failed and 'quotes' in unquoted.msg
           - not partial.complete
           - whole.complete and whole.actions == ['created service web']

@@ -106,7 +106,7 @@ async def test_a_backend_gets_time_to_start(site, handover, seconds, state):
     site.invite(5)
     await asyncio.sleep(20)
     result = await release(site, app, lambda request: NO_ANSWER if handover < request.age < seconds else 200)
-    assert (result.state, result.doubtful) == (state, False)
+    assert (result.state, result.doubtful) == (state, state == "passed")
 
 
 @pytest.mark.parametrize("status", [500, ABANDONED])
@@ -178,3 +178,13 @@ async def test_the_check_needs_level_7(site):
     await site.create(level=levels.V0_8)
     with pytest.raises(FailedPrecondition):
         await site.begin()
+
+
+@pytest.mark.parametrize("guard", [{"swarm.http.forward_auth": "http://logn:80/"}, {"swarm.http.basic_auth": "usrs"}])
+@with_site
+async def test_a_guard_that_admits_nobody_fails_the_site(site, guard):
+    await site.create()
+    await site.begin()
+    await site.change(labels=LABELS | guard)
+    result = await site.ask()
+    assert result.state == "failed" and "shop.test/ admits nobody" in result.evidence

@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from swarm_agent.manager.ends.causes import find_cause
 from swarm_agent.manager.ends.words import describe_failure, describe_task_end
 from swarm_agent.manager.orchestrator.attempts import finished_slots, should_restart
+from swarm_agent.manager.orchestrator.defaults import restart_policy
 from swarm_agent.manager.orchestrator.tasks import (
     Cause,
     age_order,
@@ -117,7 +118,8 @@ def summarize(view: Reader, service: Service, now: int) -> ServiceSummary:
     if not text and failed is not None and (until := _warns_of_memory_until(service, failed)) > now:
         text, reason, steady = "a task ran out of memory", describe_failure(failed), until
     has_crashed = failed is not None and failed.spec == service.spec.task_template
-    if text and has_crashed and (suspect := name_suspect(view, service, now)):
+    is_server = not mode.is_job and restart_policy(service.spec.task_template).condition != "none"
+    if text and has_crashed and (is_server or row.schedule) and (suspect := name_suspect(view, service, now)):
         reason = "; ".join(filter(None, (reason, suspect)))
     if not text and (until := _repeats_until(service, tasks)) > now:
         text, reason, steady = "it exits and restarts repeatedly", REPEATS, until

@@ -1,7 +1,7 @@
 """Runs the site checks of deployments, by the rules of orchestrator/verdicts.py.
 
 A client's question is stored in its `Deployment`, from which the routers get their orders (answer_check_orders.py).
-Each poll judges their latest findings. Only timers are in memory, so a new leader continues a check and waits anew.
+Each poll judges their latest findings. A new leader lacks only `_Memory`, so it continues a check and waits anew.
 """
 
 from __future__ import annotations
@@ -26,10 +26,12 @@ from swarm_agent.model.objects import CheckState
 from swarm_agent.model.routing.answer_checks import (
     ANY_TASK,
     IN_A_ROW,
+    NO_ANSWER,
     PROBE_TIMEOUT,
     AnswerCheckOrder,
     AnswerFindings,
     AnswerReport,
+    checks_answers,
 )
 from swarm_agent.model.routing.router_state import RouterState
 from swarm_agent.model.stack.deployments import Deployment
@@ -47,6 +49,7 @@ UNDECIDED = 60  # seconds beyond the time to start, after which a check without 
 ABANDONED = 60  # seconds without a poll, after which the routers stop probing
 NOTE_PERIOD = 2  # seconds between two writes that change only the evidence
 
+_GAP = "it was down while a service started, which a healthcheck of that service can avoid"
 _PASSED = SiteResult(state=CheckState.PASSED)
 
 
@@ -55,13 +58,16 @@ def _now() -> float:
 
 
 @dataclass(slots=True)
-class _Times:
-    """When a check was last polled, last stored, and last had a verdict (or began)."""
+class _Memory:
+    """When a check was last polled, last stored, and last had a verdict (or began), and what its polls have seen."""
 
     polled: float = field(default_factory=_now)
     noted: float = field(default_factory=_now)
     decided: float = field(default_factory=_now)
     longest_wait: float = 0.0  # seconds without a verdict; a wait that has run out does not begin again
+    digests: set[str] = field(default_factory=set)  # of the route tables since it began; other stacks change them too
+    is_table_served: bool = False
+    was_down: bool = False  # visitors may have met a backend that was still starting
 
 
 class SiteChecks(SingleLoop):
@@ -72,13 +78,13 @@ class SiteChecks(SingleLoop):
     def __init__(self, store: Store, reports: HostReports) -> None:
         super().__init__(store, every=ABANDONED)
         self._reports = reports
-        self._times: dict[str, _Times] = {}
+        self._memories: dict[str, _Memory] = {}
 
     async def reconcile(self) -> None:
         checked = self._store.view().find(Deployment, probed="yes")
-        self._times = {entry.id: self._times.get(entry.id, _Times()) for entry in checked}
+        self._memories = {entry.id: self._memories.get(entry.id, _Memory()) for entry in checked}
         for entry in checked:
-            if _now() - self._times[entry.id].polled >= ABANDONED:
+            if _now() - self._memories[entry.id].polled >= ABANDONED:
                 await self._store.update(partial(_end_check, id_=entry.id))
 
     async def ask(self, store: Store, id_: str, question: SiteQuestion) -> SiteResult:
@@ -89,7 +95,7 @@ class SiteChecks(SingleLoop):
             return _PASSED
         if entry.site is None or entry.site.question != question:
             await store.update(partial(_begin_check, id_=id_, question=question))
-            self._times[id_] = _Times()
+            self._memories[id_] = _Memory()
             for _look in range(LOOKS):
                 if (result := await self._look(store, id_, question)).state is not CheckState.CHECKING:
                     return result
@@ -97,25 +103,30 @@ class SiteChecks(SingleLoop):
         return await self._look(store, id_, question)
 
     async def _look(self, store: Store, id_: str, question: SiteQuestion) -> SiteResult:
-        view, times = self._store.view(), self._times.setdefault(id_, _Times())
+        view, memory = self._store.view(), self._memories.setdefault(id_, _Memory())
         entry = history.find_running(view, id_)
         if entry.site is None or entry.site.question != question:  # another poll has overtaken this one
             return SiteResult()
         if (noted := entry.site.result).state is CheckState.FAILED:
             return noted
-        times.polled = _now()
-        times.longest_wait = max(times.longest_wait, _now() - times.decided)
-        site = _Site(view, entry, self._reports, times.longest_wait)
+        memory.polled = _now()
+        memory.longest_wait = max(memory.longest_wait, _now() - memory.decided)
+        site = _Site(view, entry, self._reports, memory.longest_wait)
         if question.phase is SitePhase.BEFORE:
             if (baseline := site.make_baseline()) is None:
                 return SiteResult()
             await store.update(partial(_note_baseline, id_=id_, baseline=baseline))
             return _PASSED
-        result = site.judge()
+        memory.digests.add(site.digest)
+        memory.is_table_served = memory.is_table_served or site.is_table_served(memory.digests)
+        memory.was_down = memory.was_down or (not question.round and site.is_backend_starting())
+        result = site.judge(memory.is_table_served)
+        if memory.was_down and result.state is CheckState.PASSED:
+            result = replace(result, evidence=f"{result.evidence}; {_GAP}", doubtful=True)
         if result.state is not CheckState.CHECKING:
-            times.decided = _now()
-        if result.state is not noted.state or (result != noted and _now() - times.noted >= NOTE_PERIOD):
-            times.noted = _now()
+            memory.decided = _now()
+        if result.state is not noted.state or (result != noted and _now() - memory.noted >= NOTE_PERIOD):
+            memory.noted = _now()
             await store.update(partial(_note_result, id_=id_, check=SiteCheck(question, result)))
         return result
 
@@ -154,6 +165,7 @@ class _Site:
         routers, latest = serving_routers(view), reports.latest(AnswerReport)
         self._reports = {node.id: latest[node.id] for node in routers if node.id in latest}
         self._orders = list_site_orders(view, entry) if routers else []
+        self._table = route_table(view) if routers else None
 
     def make_baseline(self) -> Baseline | None:
         """Return what the site answers now; None if the routers need more time."""
@@ -168,18 +180,24 @@ class _Site:
                     # A page that hangs has had the time for only one failure.
                     answers.append(RecordedAnswer(probe, replace(reply, failures=IN_A_ROW if reply.failures else 0)))
             visitors[order.service_id] = replace(findings, replies={}, old_replies=[])
-        return Baseline(answers, visitors)
+        return Baseline(answers, [url for url, admits in self._list_admissions().items() if admits], visitors)
 
-    def judge(self) -> SiteResult:
+    def judge(self, is_table_served: bool) -> SiteResult:
         """Compare the site with its baseline."""
+        admissions = self._list_admissions()
+        if closed := [url for url in (self._entry.baseline or Baseline()).admitting if not admissions.get(url, True)]:
+            evidence = f"{closed[0]} admits nobody, because its guard's service or secret is missing or unusable"
+            return SiteResult(state=CheckState.FAILED, evidence=verdicts.add_remedy(evidence))
         if not self._orders:
             return _PASSED
         services = history.services_of(self._view, self._entry.stack)
         start_seconds = max(map(verdicts.read_start_seconds, services))  # any of them may stand behind a route
+        if self._entry.site is not None and self._entry.site.question.round:  # all services are ready by then
+            start_seconds = verdicts.WARM_UP
         unheard = Verdict.OPEN if self._waited < ROUTER_WAIT else Verdict.ODD
         judgements = list(self._judge_routes(start_seconds, unheard))
         judgements += self._judge_visitors()
-        if not self._is_table_served():
+        if not is_table_served:
             judgements.append(Judgement(unheard, "not all routers serve the current routes"))
         verdict, evidence = verdicts.summarize(judgements)
         if verdict is Verdict.OPEN and self._waited < start_seconds + UNDECIDED:
@@ -211,7 +229,31 @@ class _Site:
         reports = self._reports.values()
         return verdicts.merge_findings([report.findings.get(order.id, AnswerFindings()) for report in reports])
 
-    def _is_table_served(self) -> bool:
-        table = route_table(self._view)
+    def is_backend_starting(self) -> bool:
+        """Return whether a proxy that has worked before answers that its backend is not there."""
+        for order in self._orders:
+            worked = {reply.probe for reply in order.baseline if not reply.failures}
+            replies = self._merge_findings(order).replies.get(ANY_TASK, ())
+            if any(it.probe in worked and it.is_starting and it.status != NO_ANSWER for it in replies):
+                return True
+        return False
+
+    def _list_admissions(self) -> dict[str, bool]:
+        """Return for each route whether its guards can admit anybody. Probes bypass them."""
+        services = history.services_of(self._view, self._entry.stack)
+        checked = {service.id for service in services if checks_answers(service.spec.labels)}
+        found = {}
+        for route in (it for it in (self._table.routes if self._table else ()) if it.service_id in checked):
+            lacks_users = route.rules.basic_auth and not route.users
+            lacks_authorizer = route.rules.forward_auth and route.authorizer is None
+            found[route.host + (route.path or "/")] = not lacks_users and not lacks_authorizer
+        return found
+
+    @property
+    def digest(self) -> str:
+        return self._table.digest if self._table else ""
+
+    def is_table_served(self, digests: set[str]) -> bool:
+        """Return whether each router serves one of these tables."""
         states = (self._view.get(RouterState, node_id) for node_id in self._reports)
-        return table is None or all(state is not None and state.report.digest == table.digest for state in states)
+        return self._table is None or all(state is not None and state.report.digest in digests for state in states)

@@ -45,4 +45,5 @@ class Baseline(Object, frozen=True):
     """What a site answered before a deployment's first change."""
 
     answers: list[RecordedAnswer] = []
+    admitting: list[str] = []  # the name and path of each route whose guards could admit a visitor
     visitors: dict[str, AnswerFindings] = {}  # by service id; only the old version's counts

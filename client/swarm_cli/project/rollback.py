@@ -120,7 +120,8 @@ def _roll_back(session: Session, options: argparse.Namespace, output: Output, re
         outcome.urls = await_urls(stack.client, routed, tell=output.line)
     output.warn(f"{it['url']}: {text}" for it in outcome.urls for text in it["problems"])
     changing.confirm_services()
-    output.heading(f"Stack {stack.name} runs deployment {entry.number}")
+    exceptions = f", except for {', '.join(staying)}" if staying else ""
+    output.heading(f"Stack {stack.name} runs deployment {entry.number}{exceptions}")
     output.diff(format_addresses(outcome.addresses, outcome.urls, stack.name))
     output.diff(f"  {line}" for line in data_advice)
 

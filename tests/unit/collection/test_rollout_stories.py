@@ -8,7 +8,7 @@ import pytest
 from swarm_client.api.errors import ClientError
 from swarm_client.deploy.changes import DeclareService, Plan
 from swarm_client.deploy.desired import Options
-from swarm_client.deploy.progress import FAILED, READY, WORKING, Status
+from swarm_client.deploy.progress import FAILED, READY, WORKING, Status, Watch
 from swarm_client.deploy.rollout import rolling
 from swarm_client.deploy.state import State
 from swarm_client.rules.values import SECOND
@@ -216,3 +216,13 @@ def test_a_smoke_test_starts_after_the_watch_and_does_not_pass_by_running(stage)
     with pytest.raises(ClientError, match="smoke test"):
         stage.deploy({"smoke": {"web": READY}}, smoke_tests=["smoke"], web=run_well, smoke=run_well)
     assert stage.sent["smoke"] == 10
+
+
+@pytest.mark.parametrize(
+    ("condition", "was_running", "state"),
+    [("on-failure", True, FAILED), ("on-failure", False, READY), ("none", True, READY)],
+)
+def test_a_worker_must_not_end_where_its_old_version_kept_running(condition, was_running, state):
+    service = make_scene(template=NEW | {"RestartPolicy": {"Condition": condition}})
+    watch = Watch(True, frozenset(), was_running=was_running)
+    assert watch.compute_status(service, [make_task("new", "complete", "shutdown")], NODES, 0).state == state

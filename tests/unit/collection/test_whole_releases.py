@@ -129,6 +129,7 @@ async def test_a_client_that_dies_leaves_a_problem_that_one_command_repairs(shop
     await release(shop, 1, db={"image": "mariadb:1", "volumes": ["a:/data"]})
     faults["web", "web:2"] = KeyboardInterrupt
     await release(shop, 2, code=130, db={"image": "mariadb:2", "volumes": ["a:/data"]})
+    assert "deployment 2 has not finished" in await shop("deploy web --dry-run")
     [problem] = list_problems(shop)
     assert "deployment 2 was interrupted" in problem and "`swarm rollback -p shop`" in problem
     faults["web", "web:2"] = FAILED
@@ -167,7 +168,7 @@ async def test_a_smoke_test_runs_for_each_release_and_returns_a_bad_one(shop, fa
     document = json.JSONDecoder().raw_decode(await shop("deploy --json", code=1))[0]
     states = {it["Name"]: it["State"] for it in document["Services"]}
     assert (states["smoke"], states["web"], states["migrate"]) == ("failed", "returned", "ready")
-    assert read_tags(shop) == OLD | {"smoke": 1, "seed": 1}
+    assert read_tags(shop) == OLD | {"seed": 1}
     assert "smoke test smoke does not run" in await shop("deploy web")
 
 
@@ -190,3 +191,13 @@ async def test_failing_tasks_name_the_deployment_that_brought_their_version(shop
     assert "deployment 2" in suspect and "`swarm rollback -p shop 1`" in suspect
     assert not releases.name_suspect(view, old, now)
     assert not releases.name_suspect(view, other, now + releases.SUSPECT_PERIOD + SECOND)
+
+
+@pytest.mark.parametrize(("more", "stays"), [({}, True), ({"swarm.http.path": "/typo"}, False)])
+async def test_a_new_guard_stays_only_if_nothing_else_stays_with_it(shop, faults, more, stays):
+    labels = {"swarm.http.host": "admin.test"}
+    await release(shop, 1, admin={"image": "admin:1", "labels": labels})
+    faults["web", "web:2"] = FAILED
+    guarded = {"image": "admin:1", "labels": labels | more | {"swarm.http.allow": "10.0.0.0/8"}}
+    output = await release(shop, 2, code=1, admin=guarded)
+    assert ("swarm.http.allow" in shop.spec("admin").labels) == stays != ("still lacks the guard" in output)

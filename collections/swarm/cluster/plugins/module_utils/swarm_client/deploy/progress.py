@@ -144,6 +144,7 @@ class Watch:
     earlier_check: Json | None = None
     is_strict: bool = False  # the failures of the old version excuse nothing
     must_end: bool = False  # a smoke test has not passed while it runs
+    was_running: bool = False  # this run has replaced a running task
     longest_life: float = 0.0  # the most seconds for which a task was seen running before it failed
     _running_since: dict[str, float] = field(default_factory=dict)
     _ended: dict[str, Any] = field(default_factory=dict)
@@ -212,7 +213,11 @@ class Watch:
         counts = f"{verdict.running}/{verdict.desired} running"
         lasted = self._stability.measure((verdict.kind, verdict.marker, ended), now)
         if ended == READY and not is_rolled_back(service) and not is_server(service):
+            if self.was_running and not runs_once(service):
+                return FAILED, 'it exited with code 0, unlike its old version; to run it once, write restart: "no"'
             return READY, "exited with code 0"
+        if self.must_end and ended == FAILED:
+            return FAILED, "the smoke test failed"
         if verdict.kind == rollout.FAILED:
             return FAILED, rollout.ENDED_BADLY[update]
         if update == "rollback_started":

@@ -20,7 +20,7 @@ from ..resources.patch import read
 from ..resources.stack_variables import read_variables
 from ..rules.findings import Consent
 from . import progress
-from .changes import Plan, describe_new_schema
+from .changes import Plan, Remove, describe_new_schema
 from .checking import find_contested_names
 from .checks.variables import review_rollback
 from .data import folder_reading, merges, writes
@@ -29,7 +29,7 @@ from .deployed import collect_specs, parse_dependencies, read_deployed
 from .desired import Desired
 from .graphs import collect_reachable
 from .kept import as_deployed
-from .plan.staying import find_staying
+from .plan.staying import find_newly_guarded, find_staying
 from .rollback import find_newer_jobs, plan_rollback
 from .state import State
 
@@ -94,7 +94,15 @@ class FailedRelease:
         if old and (migrations := [it for it in find_newer_jobs(former, state) if it not in self.plan.smoke_tests]):
             report.append(describe_new_schema(migrations, old))
             report += advise_data_restore(state.history, good.number, state.volumes, former, state.level)
-        return Return(state, plan, [*returned, *map(state.to_short_name, plan.removed_services)], report)
+        returned += map(state.to_short_name, plan.removed_services)
+        plan.changes += self._remove_smoke_tests(state)
+        return Return(state, plan, returned, report)
+
+    def _remove_smoke_tests(self, state: State) -> list[Remove]:
+        """A test that has not passed says nothing about the old version. The next deployment creates it again."""
+        tests = filter(None, map(state.find_service, self.plan.smoke_tests))
+        failed = [it for it in tests if progress.judge_outcome(it, state.list_tasks(it)) != progress.READY]
+        return [Remove("service", it["Spec"]["Name"], it) for it in failed]
 
     def _choose_former_services(self, kept: dict[str, Json], state: State) -> tuple[dict[str, Json], set[str]]:
         """Return the services to restore, and the names that are no part of the release. A change that was made
@@ -108,7 +116,8 @@ class FailedRelease:
     def _explain_staying(self, state: State, former: dict[str, Json], untouched: set[str]) -> dict[str, str]:
         steps, specs = (self.desired.whole or self.desired).steps, collect_specs(state)
         actions = {state.to_full_name(short): step.get("failure_action", "") for short, step in steps.items()}
-        reasons = find_staying(state, former, actions) | dict.fromkeys(self.foreign, "another client has changed it")
+        reasons = find_newly_guarded(state, former) | find_staying(state, former, actions)
+        reasons |= dict.fromkeys(self.foreign, "another client has changed it")
         staying = map(state.to_short_name, reasons)
         needed = collect_reachable(staying, lambda short: parse_dependencies(specs[short]) if short in specs else ())
         for name in sorted(set(map(state.to_full_name, needed & specs.keys())) - former.keys()):
@@ -128,6 +137,10 @@ def _describe_return(state: State, plan: Plan, unchanged: list[str], reasons: di
         "new services, removed again (their volumes stay)": list(plan.removed_services),
     }
     lines = [f"{title}: {', '.join(names)}" for title, names in groups.items() if names]
+    if created := ", ".join(change.name for change in plan.services.values() if not change.current):
+        lines.append(
+            f"{created}: created again, with a new address. A proxy that keeps the old one needs `swarm restart`."
+        )
     return lines + describe_staying(reasons)
 
 

@@ -58,6 +58,9 @@ def _plan_project(desired: Desired, state: State, options: Options) -> Plan:
     plan.changes += [BuildImage(digest, it["tags"], it["folder"], "taken" in it) for digest, it in missing.items()]
     plan.findings += ownership.check_project(desired, state, options.origin)
     plan.findings += ownership.check_objects(desired, state, options.uses_key)
+    if desired.named and not history.is_whole(state.history):
+        fact = f"deployment {state.history[-1].number} has not finished, so other services may stay half deployed"
+        plan.warn(NOT_APPLIED, state.stack, f"{fact}. Deploy all services, or run `swarm rollback` first.")
     _review_strays(desired, state, plan)
     project_folders.review_folders(desired, state, plan)
     merges.review_merges(desired, state, options, plan)

@@ -11,7 +11,7 @@ from ...resources.stack_successors import list_common_data
 from .. import progress
 from ..data import stores
 from ..state import State
-from ..traffic.guards import find_lost_guards
+from ..traffic.guards import only_adds_guards
 
 
 def find_staying(state: State, former: dict[str, Json], actions: Mapping[str, str]) -> dict[str, str]:
@@ -20,12 +20,10 @@ def find_staying(state: State, former: dict[str, Json], actions: Mapping[str, st
     reasons = {}
     for name, service in state.services.items():
         spec, action = service["Spec"], actions.get(name, "")
-        if spec == (old := read(former.get(name), "Spec")):
+        if spec == read(former.get(name), "Spec"):
             continue
         if action in ("pause", "continue"):
             reasons[name] = f"its failure_action is {action}"
-        elif old and old["TaskTemplate"] == spec["TaskTemplate"] and _has_only_gained_guards(old, spec):
-            reasons[name] = "it still runs the old version, and would lose a new guard"
         elif not progress.runs_once(service) and (source := _find_reopened_data(spec, former, state)):
             reason = f"its new image may have converted the data in {source}"
             if stores.is_database(spec):
@@ -35,8 +33,10 @@ def find_staying(state: State, former: dict[str, Json], actions: Mapping[str, st
     return reasons
 
 
-def _has_only_gained_guards(old: Json, new: Json) -> bool:
-    return bool(find_lost_guards(new, old)) and not find_lost_guards(old, new)
+def find_newly_guarded(state: State, former: dict[str, Json]) -> dict[str, str]:
+    """Return the services that a return would only open again, each with that reason."""
+    pairs = [(former[name]["Spec"], it["Spec"]) for name, it in state.services.items() if name in former]
+    return {new["Name"]: "its only change is a new guard" for old, new in pairs if only_adds_guards(old, new)}
 
 
 def _find_reopened_data(spec: Json, former: dict[str, Json], state: State) -> str:

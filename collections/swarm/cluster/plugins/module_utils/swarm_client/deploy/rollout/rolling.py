@@ -228,7 +228,9 @@ class Rollout:
         # A migration may itself have broken the old version, and the repetition of a failed run must not succeed.
         is_strict = bool(self._list_migrations()) if short in self._due else self._is_resumed
         check, must_end = read(service, "AnswerCheck"), short in self._plan.smoke_tests
-        return Watch(short in self._due, self._earlier, self._settled, proven, check, is_strict, must_end)
+        replaced = self._state.list_tasks(service) if service and short in self._due else []
+        was_running = any(task["Status"]["State"] == "running" for task in replaced)
+        return Watch(short in self._due, self._earlier, self._settled, proven, check, is_strict, must_end, was_running)
 
     def _find_settled(self) -> frozenset[str]:
         """Return the tasks whose state is old. The cluster's time costs a request, and matters only if a server has an

@@ -15,6 +15,11 @@ from ..progress import FAILED, READY, WORKING, Status
 LEVEL = 7
 POLL = 0.05  # seconds
 RECOVERY_SECONDS = 30
+_RECOVERIES = {
+    READY: "the site answers as before",
+    WORKING: "the site may not work yet",
+    FAILED: "THE SITE DOES NOT WORK NOW",
+}
 _STATES = {"checking": WORKING, "passed": READY, "failed": FAILED}
 
 
@@ -50,8 +55,7 @@ class SiteCheck:
                     break
         except ClientError as error:
             return [f"cannot check the site again: {error}"]
-        fact = "the site answers as before" if status.state == READY else "THE SITE DOES NOT WORK NOW"
-        return [f"{fact}: {status.evidence}"] if status.evidence else []
+        return [f"{_RECOVERIES[status.state]}: {status.evidence}"] if status.evidence else []
 
     def _ask(self, phase: str) -> Json:
         return dict(write_once(lambda: self._client.post(self._path, {"Phase": phase, "Round": self._round})))

@@ -64,6 +64,13 @@ def _strips_path(spec: Json) -> bool:
     return not {"on", "true"}.isdisjoint(switches)
 
 
+def only_adds_guards(before: Json, after: Json) -> bool:
+    """Return whether new labels of guards are all that tells the second spec from the first."""
+    added = {name for name in labels_of(after).keys() - labels_of(before) if split_label(name)[1].startswith(_KINDS)}
+    others = {name: text for name, text in labels_of(after).items() if name not in added}
+    return bool(added) and {**after, "Labels": others} == before
+
+
 def warn_of_missing_guards(plan: Plan, services: list[Json]) -> list[str]:
     """Return a warning for each guard that these services lack after a failure, but had or should have got."""
     specs, found = {service["Spec"]["Name"]: service["Spec"] for service in services}, []

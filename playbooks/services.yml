@@ -36,14 +36,14 @@
         label: "{{ item.name }}"
       no_log: true
 
+    # These loops count, because Ansible prints a loop's items, and an item may hold credentials.
     - name: Declare configs
       swarm.cluster.swarm_config:
-      args: "{{ services_exact | combine(item) }}"
-      loop: "{{ swarm_services_configs }}"
+      args: "{{ services_exact | combine(swarm_services_configs[item]) }}"
+      loop: "{{ range(swarm_services_configs | length) | list }}"
       loop_control:
-        label: "{{ item.name }}"
+        label: "{{ swarm_services_configs[item].name }}"
 
-    # These loops count, because Ansible prints a loop's items, and an item may hold credentials.
     - name: Declare stacks
       swarm.cluster.swarm_stack:
       args: "{{ services_logins | combine(services_prune, swarm_services_stacks[item]) }}"

@@ -12,6 +12,7 @@ from threading import Thread
 from typing import Any
 
 import pytest
+from ansible_collections.swarm.cluster.plugins.module_utils.engine_changes import EngineChanges, hide_credentials
 from ansible_collections.swarm.cluster.plugins.modules import swarm_engine
 
 from .conftest import run_module
@@ -342,3 +343,20 @@ def test_after_failed_runs_the_change_and_the_way_back_work(
     assert not host.run(options={"mtu": 1200})["changed"]
     fail_twice("EngineChanges.finish_undo", state="restored")
     assert host.run(state="restored")["options"] == {"mtu": 1400}
+
+
+def test_the_returned_options_have_no_credentials():
+    options = {"proxies": {"http-proxy": "http://a:b@c"}, "log-opts": {"splunk-token": "d", "max-file": "5"}}
+    assert hide_credentials(options) == {
+        "proxies": {"http-proxy": "http://(hidden)@c"},
+        "log-opts": {"splunk-token": "(hidden)", "max-file": "5"},
+    }
+
+
+def test_only_the_owners_entries_count_as_displaced(tmp_path):
+    record = EngineChanges(str(tmp_path / "daemon.json"))
+    own = {"log-opts": {"max-size": "7m"}, "dns": ["a"]}
+    wanted = {"log-opts": {"max-file": "5"}, "dns": ["a", "b"]}
+    assert record.find_displaced(own, wanted) == ["log-opts"]
+    record.apply(own, wanted)
+    assert record.find_displaced(wanted, {"dns": ["a"]}) == []

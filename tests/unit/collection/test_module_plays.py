@@ -111,3 +111,21 @@ async def test_three_hosts_declare_the_same_in_the_background(upgraded, tmp_path
     printed = await play(upgraded, tmp_path, text, "one\ntwo\nthree")
     assert printed.count("changed: [") == len(upgraded.store.view().all(Service)) == 2
     assert (tmp_path / "jobs").stat().st_mode & 0o777 == 0o700
+
+
+async def test_a_password_does_not_lose_its_dollar(upgraded, tmp_path):
+    (tmp_path / "vault.yml").write_text(encrypt("pw: a$hunter"))
+    text = """
+  ignore_errors: true
+  vars_files: [vault.yml]
+  tasks:
+    - swarm_stack: {name: bad, definition: {services: {a: {image: a, environment: {A: "{{ pw }}"}}}}}
+    - swarm_stack:
+        name: good
+        env: {PW: "{{ pw }}"}
+        definition: {services: {a: {image: a, environment: {A: $PW, B: "{{ pw | replace('$', '$$') }}"}}}}
+"""
+    printed = await play(upgraded, tmp_path, text)
+    assert "has a $" in printed and "hunter" not in printed and "not intended" not in printed
+    [service] = upgraded.store.view().all(Service)
+    assert service.spec.task_template.container_spec.env == ["A=a$hunter", "B=a$hunter"]

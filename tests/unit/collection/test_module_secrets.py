@@ -1,5 +1,6 @@
 """No module writes a secret to the journal, a diff or the output of -vvv."""
 
+import base64
 import json
 
 import pytest
@@ -61,3 +62,19 @@ def test_a_change_that_the_plan_has_hidden_stays_a_change():
 async def test_a_secret_does_not_mask_the_name_that_is_returned(swarm, module, data):
     result = await module("swarm_secret", name="postgres_password", data=data, versioned=True)
     assert result["secret_name"] == "postgres_password_v1" and "*" not in str(result)
+
+
+async def test_a_config_hides_an_encoded_secret_and_a_former_one(swarm, module):
+    encoded = base64.b64encode(f"a=1\npw={MARKER}\n".encode()).decode()
+    first = await module("swarm_config", name="ini", data_base64=encoded, **{HIDDEN_OPTION: [encoded]})
+    assert first["diff"]["after"]["config ini"]["content"] == "(hidden)"
+    second = await module("swarm_config", name="ini", data="a=1\n", **{HIDDEN_OPTION: []})
+    assert second["diff"]["before"]["config ini"]["content"] == "a=1\n(hidden)\n"
+
+
+async def test_a_service_hides_a_former_secret(swarm, module):
+    web = {"name": "web", "image": "web", "wait": False, "resolve_image": "never", "exact": True, HIDDEN_OPTION: []}
+    mount = {"source": "share", "target": "/mnt", "driver_config": {"name": "local", "options": {"o": MARKER}}}
+    await module("swarm_service", **web, labels={"a": MARKER}, container_labels={"a": MARKER}, mounts=[mount])
+    diff = str((await module("swarm_service", **web))["diff"])
+    assert MARKER not in diff and "/mnt" in diff

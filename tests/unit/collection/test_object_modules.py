@@ -446,3 +446,13 @@ async def test_a_node_certificate_is_issued_and_reissued_when_needed(tmp_path: P
 async def test_check_mode_reports_a_root_rotation(swarm: Door, module: Module) -> None:
     told = await module("swarm_cluster", check=True, rotate_root=True)
     assert told["actions"] == ["rotated the root certificate"]
+
+
+async def test_labels_leave_the_options_that_are_stored_as_labels(swarm, module):
+    web = {"name": "web", "image": "web", "wait": False, "resolve_image": "never"}
+    await module("swarm_service", **web, devices=["/dev/fuse"], labels={"a": "1"})
+    kept = await module("swarm_service", **web, labels={"b": "2"})
+    assert kept["service"]["Spec"]["Labels"] == {"b": "2", "swarm.task.devices": "/dev/fuse"}
+    assert "devices" in str(kept["warnings"])
+    exact = await module("swarm_service", **web, labels={"b": "2"}, exact=True)
+    assert exact["service"]["Spec"]["Labels"] == {"b": "2"}

@@ -67,6 +67,7 @@ def test_each_module_refuses_a_changed_number_in_each_text(name, tmp_path):
         ("service", "configs: [{mode: 400}, {mode: 644}]\nmounts: [{tmpfs_mode: 1777}]", 3, 0),
         ("service", "configs: [{mode: 0400}, {mode: '400'}, {mode: 256}, {mode: 420}, {mode: 0777}]", 0, 0),
         ("service", "configs: [{mode: 500}]", 0, 1),
+        ("service", "args: echo a,b\nenv: {A: 2024-01-05T10:00:00Z}", 0, 2),
         ("stack", "env: {A: True, B: true}", 0, 1),
         ("stack", "definition: {services: {a: {environment: {A: 1.10, B: yes, C: true}, ports: [22:22]}}}", 3, 0),
         ("stack", "definition: {services: {test: {init: yes, cpus: 0.50, ports: [{target: 80}]}}}", 0, 0),
@@ -87,3 +88,23 @@ def test_a_value_without_a_source_is_a_warning():
     typed = TypedValues()
     typed.check_texts({"a": 1.1, "b": True, "c": 18, "d": "text"}, "labels")
     assert (len(typed.problems), len(typed.warnings)) == (0, 3)
+
+
+@pytest.mark.parametrize(
+    ("template", "text", "problems", "warnings"),
+    [
+        ("v{{ tag | default('latest') }}", "v1.1", 1, 0),
+        ("v{{ tags[stage] }}-{{ tags['live'] }}-{{ all[0] }}", "v1.2-1.2-8", 3, 0),
+        ("{{ 'v' ~ tag }}", "v1.1", 0, 1),
+        ("ratio = {{ tag }}", "ratio = 1.1", 0, 1),
+        ("{{ '%.2f' | format(tag) }}", "1.10", 0, 0),
+        ("{{ 'tag' }}1.1:{{ port | default(1) }}", "tag1.1:80", 0, 0),
+    ],
+)
+def test_a_number_is_followed_into_a_template(tmp_path, template, text, problems, warnings):
+    path, loader = tmp_path / "vars.yml", DataLoader()
+    path.write_text(f'{{tag: 1.10, tags: {{live: 1.20}}, stage: live, all: [010], port: 80, env: {{A: "{template}"}}}}')
+    variables = loader.load_from_file(str(path))
+    typed = TypedValues(Sources(loader, variables))
+    typed.check_texts(dict.fromkeys(variables["env"], text), "env")
+    assert (len(typed.problems), len(typed.warnings)) == (problems, warnings)

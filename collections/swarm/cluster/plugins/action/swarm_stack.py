@@ -259,6 +259,7 @@ class ActionModule(Declaring):
         except (ComposeError, ClientError) as error:
             raise AnsibleActionFail(f"stack {request.name}: {error}") from None
         finally:
+            self._check_dollars(findings)  # first, because a warning would name a part of the secret
             for warning in findings.warnings:
                 self._display.warning(warning)
         self._builds = found.builds
@@ -266,6 +267,20 @@ class ActionModule(Declaring):
         if request.stack_file:
             del origin["Files"], origin["Uncommitted"]
         return {"desired": found.desired, "contents": found.contents, "origin": origin}
+
+    def _check_dollars(self, findings: Findings) -> None:
+        """Compose reads a $ in a definition as its own syntax, also in a password. Raises AnsibleActionFail."""
+        task = str(self._task.get_ds())
+        inline = [self._task.args.get("definition"), self._task.args.get("compose")]
+        vaulted = " ".join(self.sources.list_vaulted(inline, task))
+        names = {name for name in re.findall(r"\$(\$|\w+)", vaulted, re.ASCII) if f"${name}" not in task}
+        fact = "a value from a vault has a $, which Compose replaces in a definition"
+        remedy = "put the value into env and write ${NAME}, or add the filter replace('$', '$$')"
+        likely_meant = set(re.findall(r"(?<!\w)\$([A-Z][A-Z0-9_]+)\b", vaulted))
+        if any(blank["name"] in names - likely_meant for blank in findings.blanks):
+            raise AnsibleActionFail(f"{fact}: {remedy}") from None
+        if names:
+            self._display.warning(f"{fact}: if that is not intended, {remedy}")
 
     def _on_host(self, path, task_vars):
         try:

@@ -6,10 +6,15 @@
 from __future__ import annotations
 
 import base64
+import contextlib
 
 from ansible_collections.swarm.cluster.plugins.module_utils.declare import Declaration, run_and_exit
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.blobs import Blobs, Wanted
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.blobs import (
+    Blobs,
+    Wanted,
+    shown_content,
+)
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.label_rules import Place
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_module import SwarmModule
 
@@ -63,6 +68,9 @@ def run(kind, extra_spec=None):
         mutually_exclusive=[("data", "data_base64")],
         supports_check_mode=True,
     )
+    if module.params["data_base64"] in module.hidden:
+        with contextlib.suppress(ValueError):  # the declaration reports it
+            module.hidden.add(shown_content(kind, content(module.params, "")))
     declaration = Blob(module, kind)
     declaration.warn_about_labels(Place.SECRET)
     run_and_exit(module, declaration, declaration.work)

@@ -13,6 +13,7 @@ from typing import Any
 
 from ansible_collections.swarm.cluster.plugins.module_utils import engineconfig
 from ansible_collections.swarm.cluster.plugins.module_utils.files import write_atomically
+from ansible_collections.swarm.cluster.plugins.module_utils.hidden_diff import HIDDEN, hide_logins
 
 Options = dict[str, Any]
 
@@ -24,6 +25,14 @@ HOLD_DATA = frozenset(
 LOGGING = frozenset(("log-driver", "log-opts"))
 """The engine does not start with the options of another driver, so these are restored together or not at all."""
 _SECRET = re.compile(r'[^\s"]@|token|passw|secret', re.IGNORECASE)  # a proxy's login, or a log driver's key
+
+
+def hide_credentials(options: Options) -> Options:
+    """Return the options without logins and tokens. A user cannot set no_log on a task of our playbooks."""
+    return {
+        key: hide_credentials(value) if isinstance(value, dict) else HIDDEN if _SECRET.search(key) else value
+        for key, value in hide_logins(options).items()
+    }
 
 
 class EngineChanges:
@@ -74,6 +83,16 @@ class EngineChanges:
             for key, (owners, ours) in self.changes.items()
             if key in unwanted and owners != ours == present.get(key)
         }
+
+    def find_displaced(self, present: Options, wanted: Options) -> list[str]:
+        """Return the lists and mappings that would lose an entry which the module has not written."""
+        displaced = []
+        for key, value in wanted.items():
+            if isinstance(value, (dict, list)) and isinstance(present.get(key), (dict, list)):
+                ours = self.changes.get(key, [None, None])[1] or ()
+                if any(entry not in [*value, *ours] for entry in present[key]):
+                    displaced.append(key)
+        return displaced
 
     def make_exact(self, present: Options, wanted: Options) -> Options:
         """Return `wanted` and the undoing of the leftovers, as far as an uninstall would undo them."""

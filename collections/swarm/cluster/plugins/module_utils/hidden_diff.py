@@ -10,23 +10,24 @@ from collections.abc import Collection
 from typing import Any
 
 HIDDEN_OPTION = "_swarm_hidden"
-"""The option in which an action plugin names further texts to hide."""
+"""The option in which an action plugin names further texts to hide. It is absent if the run has no vault."""
 HIDDEN, HIDDEN_NEW = "(hidden)", "(hidden, new)"
 SHORTEST = 4
 """A shorter secret would be found in any text."""
 _PRIVATE = ("env", "command", "args", "healthcheck.test", "logging.options", "log_options", "log-opts")
 _NAMING = ("image", "mode", "publish", "networks", "secrets", "configs")  # nobody can judge a change without them
+_FREE_TEXTS = ("content", "labels", "container_labels", "options", "driver_options")
 _URL_LOGIN = re.compile(r"(?<=://)[^/\s]+(?=@)")
 
 
-def hide_diff(diff: Any, secrets: Collection[str]) -> Any:
+def hide_diff(diff: Any, secrets: Collection[str], has_vault: bool = False) -> Any:
     """Return a diff, or a list of diffs, without the secrets, the options that often hold one, and logins in URLs."""
     if isinstance(diff, list):
-        return [hide_diff(part, secrets) for part in diff]
+        return [hide_diff(part, secrets, has_vault) for part in diff]
     if not diff:
         return diff
     before, after = _hide_sides(diff.get("before"), diff.get("after"), secrets, is_private=False)
-    return {**diff, "before": before, "after": after}
+    return {**diff, "before": _hide_former(before, after) if has_vault else before, "after": after}
 
 
 def hide_logins(value: Any) -> Any:
@@ -36,6 +37,19 @@ def hide_logins(value: Any) -> Any:
     if isinstance(value, list):
         return [hide_logins(item) for item in value]
     return _URL_LOGIN.sub(HIDDEN, value) if isinstance(value, str) else value
+
+
+def _hide_former(old: Any, new: Any, is_free: bool = False) -> Any:
+    """Return `old` without the lines of free text that `new` lacks. Nothing records whether a vault has given them."""
+    if isinstance(old, dict):
+        new = new if isinstance(new, dict) else {}
+        return {key: _hide_former(it, new.get(key), is_free or key.lower() in _FREE_TEXTS) for key, it in old.items()}
+    if isinstance(old, list):
+        return [it if isinstance(new, list) and it in new else _hide_former(it, None, is_free) for it in old]
+    if is_free and isinstance(old, str):
+        kept = {"", *str(new).split("\n")}
+        return "\n".join(line if line in kept else HIDDEN for line in old.split("\n"))
+    return old
 
 
 def _hide_sides(old: Any, new: Any, secrets: Collection[str], is_private: bool) -> tuple[Any, Any]:

@@ -27,6 +27,7 @@ class SwarmModule(AnsibleModule):
 
     def _load_params(self) -> None:
         super()._load_params()
+        self._has_vault = HIDDEN_OPTION in self.params
         self.hidden = set(self.params.pop(HIDDEN_OPTION, ()))
 
     def _select_shown(self) -> dict[str, Any]:
@@ -37,7 +38,7 @@ class SwarmModule(AnsibleModule):
 
     def _hide_secrets(self, result: dict[str, Any]) -> dict[str, Any]:
         if "diff" in result:
-            result["diff"] = hide_diff(result["diff"], self.hidden | self.no_log_values)
+            result["diff"] = hide_diff(result["diff"], self.hidden | self.no_log_values, self._has_vault)
         return {**result, "invocation": {"module_args": self._select_shown()}}
 
     def warn(self, warning: str, **details: Any) -> None:

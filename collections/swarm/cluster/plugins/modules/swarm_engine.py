@@ -110,7 +110,7 @@ packages:
   returned: always
   sample: {docker.io: 20.10.24+dfsg1-1+deb12u1}
 options:
-  description: All options in the configuration file.
+  description: All options in the configuration file. Tokens and the logins in URLs are hidden.
   type: dict
   returned: always
   sample: {live-restore: true}
@@ -121,7 +121,7 @@ import re
 from collections.abc import Iterator
 
 from ansible_collections.swarm.cluster.plugins.module_utils import engineconfig, system_survey
-from ansible_collections.swarm.cluster.plugins.module_utils.engine_changes import EngineChanges
+from ansible_collections.swarm.cluster.plugins.module_utils.engine_changes import EngineChanges, hide_credentials
 from ansible_collections.swarm.cluster.plugins.module_utils.hostfacts import (
     ENGINE_SOCKET,
     complete_path,
@@ -274,6 +274,11 @@ def choose_options(module, record, before):
     if leftovers := record.find_leftovers(after, wanted):
         advice = "Data or your own edits depend on them." if is_exact else "swarm_exact (the option exact) undoes them."
         module.warn(f"These engine options are no longer declared, and stay: {', '.join(leftovers)}. {advice}")
+    if displaced := record.find_displaced(before, wanted):
+        module.warn(
+            f"The declared value replaces this host's own entries in {', '.join(displaced)}. "
+            f"To keep them, declare them too. {record.path} keeps the former values."
+        )
     return after
 
 
@@ -328,7 +333,13 @@ def restore(module, unit, record, before):
         give_policies_back(module, record)
         record.finish_undo(after)
     diff = {"before": {key: before.get(key) for key in keys}, "after": {key: after.get(key) for key in keys}}
-    return {"changed": bool(actions), "actions": actions, "packages": {}, "options": after, "diff": diff}
+    return {
+        "changed": bool(actions),
+        "actions": actions,
+        "packages": {},
+        "options": hide_credentials(after),
+        "diff": diff,
+    }
 
 
 def main():
@@ -421,7 +432,7 @@ def main():
         give_policies_back(module, record)
         record.confirm()
     found = brought if module.check_mode else {name: packages.installed(name) for name in brought}
-    module.exit_json(changed=bool(actions), actions=actions, packages=found, options=after, diff=diff)
+    module.exit_json(changed=bool(actions), actions=actions, packages=found, options=hide_credentials(after), diff=diff)
 
 
 if __name__ == "__main__":

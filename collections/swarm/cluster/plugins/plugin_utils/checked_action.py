@@ -28,7 +28,7 @@ class CheckedAction(ActionBase):
         result = super().run(tmp, task_vars)
         module = MODULES / f"{self._task.action.rpartition('.')[2]}.py"
         documentation = get_docstring(filename=str(module), fragment_loader=fragment_loader, plugin_type="module")[0]
-        sources = Sources(self._loader, task_vars)
+        self.sources = sources = Sources(self._loader, task_vars)
         typed = TypedValues(sources)
         typed.check_options(self._task.args, documentation["options"])
         # no_log also hides why a task has failed.
@@ -44,5 +44,5 @@ class CheckedAction(ActionBase):
         if in_background:  # Ansible writes the result there with mode 0644
             folder = self._remote_expand_user(self.get_shell_option("async_dir", default="~/.ansible_async"))
             self._low_level_execute_command(f"mkdir -p -m 700 {shlex.quote(folder)}")
-        hidden = {HIDDEN_OPTION: sorted(self.hidden)} if self.hidden else {}
+        hidden = {HIDDEN_OPTION: sorted(self.hidden)} if self.hidden or self._loader._vault.secrets else {}
         return self._execute_module(module_args={**options, **hidden}, task_vars=task_vars, wrap_async=in_background)

@@ -113,6 +113,21 @@ class Sources:
         # A filter such as `combine` can put another value under a key.
         return Source(node.value, place) if yaml.load(node.value, _LOADER) == value else None
 
+    def list_numbers(self, expression: str) -> Iterator[tuple[str, float]]:
+        """Yield each reference to a number in a Jinja expression, such as `tag`, `app.tag` or `tags[stage]`."""
+        for reference in re.findall(r"""'[^']*'|"[^"]*"|(\w+(?:\.\w+|\[[^][]+\])*)""", expression):
+            if isinstance(value := self._look_up(reference), int | float):
+                yield reference, value
+
+    def _look_up(self, reference: str) -> Any:
+        value: Any = self.variables
+        for name, index in re.findall(r"(\w+)|\[([^][]+)\]", reference):
+            key = self._look_up(index) if index[:1].isidentifier() else name or index.strip("'\"")
+            if isinstance(value, list):
+                value = {str(position): item for position, item in enumerate(value)}
+            value = value.get(str(key)) if isinstance(value, dict) else None
+        return value
+
     def list_vaulted(self, collection: Any, task_text: str) -> Iterator[str]:
         """Yield each string in a collection that comes from a vault, or whose template names such a variable.
 

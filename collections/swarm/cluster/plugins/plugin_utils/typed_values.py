@@ -12,6 +12,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Mapping
+from datetime import datetime
 from typing import Any
 
 from ansible_collections.swarm.cluster.plugins.plugin_utils.sources import Sources, list_entries
@@ -24,6 +25,7 @@ _COMPOSE_TEXTS = frozenset(
     ("args", "command", "content", "driver_opts", "entrypoint", "environment", "hostname", "image", "labels", "options",
      "ports", "sysctls", "test", "user")
 )  # fmt: skip
+_PLAIN_FILTERS = r"( *\| *(d|default|mandatory|quote|trim)(\([^()]*\))?)*"  # they pass a number's text on
 _MODES = ("mode", "tmpfs_mode")
 
 
@@ -48,6 +50,8 @@ class TypedValues:
             kind = option.get("elements") or option.get("type")
             if "choices" in option:  # Ansible refuses any other text
                 continue
+            if path == "args" and isinstance(value, str) and "," in value:
+                self.warnings.append("args is a string, which Ansible splits at commas and not at spaces: write a list")
             if "suboptions" in option:
                 for entry in value if isinstance(value, list) else [value]:
                     self.check_options(entry, option["suboptions"], f"{path}.")
@@ -86,6 +90,8 @@ class TypedValues:
         if isinstance(value, str):
             self._check_template(value, path, parent, key)
             return
+        if isinstance(value, datetime):  # the same moment, so the playbook may be right
+            self.warnings.append(f"{path} is read as a time, which may change its text: put it in quotes")
         if isinstance(value, Mapping | list):
             if str(value) == json.dumps(value, default=str, skipkeys=True):
                 return
@@ -109,13 +115,19 @@ class TypedValues:
     def _check_template(self, text: str, path: str, parent: Any, key: Any) -> None:
         """Check the numbers that a template such as "app:{{ tag }}" has inserted."""
         source = self._sources.find(text, parent, key)
-        for name in re.findall(r"\{\{ *([\w.]+) *\}\}", source.text if source else ""):
-            value: Any = self._sources.variables
-            for part in name.split("."):
-                value = value.get(part) if isinstance(value, dict) else None
-            typed = self._sources.find(value) if isinstance(value, int) else None
-            if (isinstance(value, float) or (typed and not typed.is_string)) and str(value) in text:
-                self._check_text(value, f"the variable {name} in {path}")
+        for expression in re.findall(r"\{\{-?(.*?)-?\}\}", source.text if source else "", re.DOTALL):
+            for name, value in self._sources.list_numbers(expression):
+                if not re.search(rf"(?<!\d){re.escape(str(value))}(?!\d)", text):
+                    continue
+                typed = self._sources.find(value)
+                is_inserted = re.fullmatch(re.escape(name) + _PLAIN_FILTERS, expression.strip())
+                # In a line such as "ratio = 0.5", a program probably reads a number.
+                is_proven = is_inserted and not (isinstance(value, float) and " " in text)
+                if typed is None and isinstance(value, float) and not re.search(r"\| *string", expression):
+                    self._check_text(value, f"the variable {name} in {path}")
+                elif typed and not typed.is_string and typed.text != str(value):
+                    fact = f"{typed.place}: the variable {name} in {path} is read as a number, which changes its text"
+                    (self.problems if is_proven else self.warnings).append(f"{fact}: put it in quotes")
 
     def _check_mode(self, parent: Any, key: Any, path: str) -> None:
         """0400 and its decimal form 256 are right. 400 was meant as octal."""

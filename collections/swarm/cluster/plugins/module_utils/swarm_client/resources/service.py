@@ -14,7 +14,17 @@ from . import blobs, jobs, rollout, volumes
 from .patch import Option, Plan, describe_leftovers, labels_of, plan, read, write
 from .registry_logins import LOGIN_LABEL, LoginOptions, Logins, parse_registry
 from .service_table import OPTIONS
-from .service_values import BLANKS, MODES, image_name, mode_of, mode_options, octal, set_of_objects, with_label_options
+from .service_values import (
+    BLANKS,
+    LABEL_OPTIONS,
+    MODES,
+    image_name,
+    mode_of,
+    mode_options,
+    octal,
+    set_of_objects,
+    with_label_options,
+)
 
 IMAGE = "TaskTemplate.ContainerSpec.Image"
 PLATFORMS = "TaskTemplate.Placement.Platforms"
@@ -54,6 +64,13 @@ def service_plan(name, params, current, whole=False):
         change.wanted.setdefault("Mode", {MODES[mode][0]: {}})
         change.before, change.after = {}, {"mode": mode, **change.after}
     return change
+
+
+def _name_leftovers(rest: Plan) -> list[str]:
+    """Return the options that a plan resets. A label that stores an option counts as that option."""
+    options = {label: name for name, label in LABEL_OPTIONS.items()}
+    labels = set(rest.before.get("labels") or ()) - set(rest.after.get("labels") or ())
+    return [name for name in rest.after if name != "labels"] + sorted({options.get(it, "labels") for it in labels})
 
 
 def _require_whole(name: str, params: Json, current: Json | None) -> None:
@@ -139,7 +156,7 @@ class Services:
         if exact is None:
             rest = service_plan(name, {**whole, "image": read(change.wanted, IMAGE)}, change.wanted, whole=True)
             if rest.changed:
-                self.warnings.append(describe_leftovers(f"service {name}", list(rest.after)))
+                self.warnings.append(describe_leftovers(f"service {name}", _name_leftovers(rest)))
         return change
 
     def is_failed_job(self, service: Json) -> bool:

@@ -301,12 +301,13 @@ LABEL_OPTIONS = {
 
 def with_label_options(params, found):
     """Return the parameters with the LABEL_OPTIONS merged into `labels`. An empty option removes its label. `found`
-    holds the service's current labels, which are kept if `labels` is omitted."""
+    holds the service's current labels. Those of omitted options are kept, and all if `labels` is omitted."""
     given = {LABEL_OPTIONS[name]: params[name] for name in LABEL_OPTIONS if params.get(name) is not None}
     given.update({LABEL_OPTIONS[name]: "" for name in NAMESPACES if params.get(name) == "private"})
-    if not given:
+    if not given and params["labels"] is None:
         return params
-    kept = found if params["labels"] is None else params["labels"]
+    stored = {name: found[name] for name in LABEL_OPTIONS.values() if name in found}
+    kept = found if params["labels"] is None else {**stored, **params["labels"]}
     labels = {name: text for name, text in kept.items() if name not in given}
     for name, value in given.items():
         if value is True:

@@ -10,12 +10,15 @@ from types import SimpleNamespace
 import pytest
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import Client
 from ansible_collections.swarm.cluster.plugins.plugin_utils import community_docker
+from msgspec.structs import replace
 
 from swarm_agent.manager.orchestrator.loop import Orchestrator
-from swarm_agent.model.objects import Secret
+from swarm_agent.manager.orchestrator.tasks import new_task
+from swarm_agent.model.objects import Secret, Service, Task, TaskState, TaskStatus, UpdateStatus
 from swarm_client.resources.patch import differences
 from swarm_client.resources.service_table import OPTIONS
 from swarm_client.resources.stack import NAMESPACE
+from tests.unit.api.kit import NODE_ID
 
 from .test_job_verbs import end_task
 from .test_service_module import FULL
@@ -168,3 +171,63 @@ async def test_resolve_image_decides_how_often_the_registry_is_asked(swarm, modu
         result = await module("swarm_service", **community_docker.service({**WEB, "resolve_image": resolve}, None))
         assert not result.get("failed")
     assert sum(path.startswith("/distribution/") for path in paths) == count
+
+
+@pytest.mark.parametrize("kind", ["secret", "config"])
+async def test_only_a_modules_own_versions_are_removed(swarm, module, kind):
+    await swarm.call("POST", f"/{kind}s/create", {"Name": "key_v1", "Data": "eA=="})
+    await module(f"swarm_{kind}", name="key_v2", data="two", labels={NAMESPACE: "shop"})
+    for options, action in (({"versions_to_keep": 0}, "created"), ({"state": "absent"}, "removed")):
+        result = await module(f"swarm_{kind}", **BLOB, versioned=True, **options)
+        assert result["actions"] == [f"{action} {kind} key_v3"] and "key_v1, key_v2" in str(result["warnings"])
+
+
+async def test_a_switch_of_versioned_takes_effect_or_warns(swarm, module):
+    await module("swarm_secret", **BLOB, versioned=True)
+    await module("swarm_secret", name="key", data="two")
+    assert (await module("swarm_secret", **BLOB, versioned=True))["secret_name"] == "key_v2"
+    assert is_quiet(await module("swarm_secret", **BLOB, versioned=True))
+    for options in ({"data": "two"}, {"state": "absent"}):
+        assert "key_v2" in str((await module("swarm_secret", name="key", **options))["warnings"])
+
+
+async def test_a_stack_names_the_lone_service_that_it_replaces(swarm, module, stack):  # noqa: F811
+    await module("swarm_service", **{**WEB, "name": "shop_web"})
+    for is_named in (True, False):
+        assert ("outside of any stack" in str(await stack({"web": {"image": "web:1"}}))) == is_named
+
+
+async def add_task(door, state, when=None):
+    def add(tx):
+        status = TaskStatus(when or tx.now, state, err="crashed" if state == TaskState.FAILED else "")
+        tx.create(
+            replace(
+                new_task(tx.by_name(Service, "web"), f"task{len(tx.all(Task))}", tx.now), node_id=NODE_ID, status=status
+            )
+        )
+
+    await door.store.update(add)
+
+
+async def test_a_retry_does_not_pass_between_two_crashes(swarm, module):
+    await module("swarm_service", **WEB, update_config={"monitor": "1h"})
+    await add_task(swarm, TaskState.RUNNING)
+    await add_task(swarm, TaskState.FAILED, "2020-01-01T00:00:00Z")
+    assert not (await module("swarm_service", name="web", wait_timeout=0)).get("failed")
+    await add_task(swarm, TaskState.FAILED)
+    assert "crashed" in (await module("swarm_service", name="web", wait_timeout=0))["msg"]
+
+
+async def test_a_rollback_shows_the_errors_of_the_other_spec(swarm, module):
+    await module("swarm_service", **WEB, user="wrong")
+    await add_task(swarm, TaskState.FAILED)
+    await module("swarm_service", **WEB, user="right")
+    status = UpdateStatus("rollback_completed")
+    await swarm.store.update(lambda tx: tx.update(replace(tx.by_name(Service, "web"), update_status=status)))
+    assert "crashed" in (await module("swarm_service", name="web"))["msg"]
+
+
+async def test_a_task_that_reaches_nothing_says_so(swarm, module):
+    await module("swarm_service", **WEB, mode="global", placement={"constraints": ["node.labels.typo==x"]})
+    assert "no node" in str((await module("swarm_service", name="web"))["warnings"])
+    assert "name is empty" in (await module("swarm_service", name="", state="absent"))["msg"]

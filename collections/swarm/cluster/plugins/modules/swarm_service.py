@@ -322,6 +322,8 @@ def main():
         required_if=[("state", "scaled", ("replicas",))],
         supports_check_mode=True,
     )
+    if not module.params["name"]:
+        module.fail_json(msg="name is empty; check the variable that should give it")
     service = Service(module)
     service.warn_about_labels(Place.SERVICE)
     run_and_exit(module, service, getattr(service, module.params["state"]))

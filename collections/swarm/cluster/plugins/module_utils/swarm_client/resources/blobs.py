@@ -212,6 +212,15 @@ class Blobs:
         state = compare(self.kind, newest, wanted.data)
         if state == SAME and wanted.exact and "template" in left:
             state = DIFFERENT
+        meant = resolve_name(wanted.name, {item["Spec"]["Name"]: item for item in objects})
+        is_shared_version = VERSION_LABEL in _select_records(newest) and NAMESPACE not in labels_of(newest)
+        if wanted.versioned and is_shared_version and meant == wanted.name:
+            state = DIFFERENT  # only a later version takes the name back from the plain object
+        if not wanted.versioned and state == SAME and meant != name:
+            self.declaration.warnings.append(
+                f"services that name {self.kind} {name} get the newer {meant}, and not this content. "
+                f"Set versioned: true, or remove the versions."
+            )
         if state == UNKNOWN and not wanted.force:
             self.declaration.warnings.append(
                 f"secret {name} was left unchanged: this module did not create it and cannot compare its content. "
@@ -232,10 +241,11 @@ class Blobs:
     def absent(self, name, versioned=False):
         """Remove the object or, with `versioned`, all its versions."""
         objects = self.listed()
-        if versioned:
-            gone = [item for _number, item in versions(name, objects)]
-        else:
-            gone = [item for item in objects if item["Spec"]["Name"] == name]
+        numbered = [item for _number, item in versions(name, objects)]
+        plain = [item for item in objects if item["Spec"]["Name"] == name]
+        gone, others = (self._select_own(numbered), plain) if versioned else (plain, numbered)
+        if others:
+            self._warn_of_kept(others, f"state: absent removes that only with versioned: {str(not versioned).lower()}")
         for item in gone:
             self._remove(item)
 
@@ -243,9 +253,18 @@ class Blobs:
         """Remove unused versions, except the newest `keep` + 1."""
         old = [item for _number, item in versions(name, self.listed())][: -(keep + 1)]
         services = self.declaration.ask("/services", []) if old else []
-        for item in old:
-            if not users_of(self.kind, item, services):
-                self._remove(item)
+        for item in self._select_own([it for it in old if not users_of(self.kind, it, services)]):
+            self._remove(item)
+
+    def _select_own(self, numbered: list[Json]) -> list[Json]:
+        """Return the versions that a module has created for no stack, and warn about the others."""
+        own = [item for item in numbered if _select_records(item) and NAMESPACE not in labels_of(item)]
+        if others := [item for item in numbered if item not in own]:
+            self._warn_of_kept(others, "someone else may have created that. To remove one, give its full name")
+        return own
+
+    def _warn_of_kept(self, kept: list[Json], reason: str) -> None:
+        self.declaration.warnings.append(f"kept {self.kind} {', '.join(it['Spec']['Name'] for it in kept)}: {reason}.")
 
     def _warn_of_updates(self, old: Json, new_name: str) -> None:
         if users := users_of(self.kind, old, self.declaration.ask("/services", [])):

@@ -34,6 +34,7 @@ class Verdict:
     desired: int
     hold: int = 0
     marker: tuple = ()  # ids of the running tasks, which must not change during `hold`
+    last_failure: str = ""  # of a steady service: when a task last failed, in the API's format
 
     def has_converged(self, lasted: float, hold: float) -> bool:
         """Return whether the service has converged, if this verdict has `lasted` and steady tasks must last for `hold`
@@ -95,7 +96,8 @@ def evaluate(service, tasks, nodes):
         return Verdict(STEADY, text, hold=MONITOR, **common)
     if state == "completed" or not running:
         return Verdict(DONE, text, **common)
-    return Verdict(STEADY, text, hold=monitor(spec), **common)
+    failures = [task["Status"].get("Timestamp", "") for task in tasks if task["Status"]["State"] == "failed"]
+    return Verdict(STEADY, text, hold=monitor(spec), last_failure=max(failures, default=""), **common)
 
 
 def _evaluate_job(service, tasks, mode):

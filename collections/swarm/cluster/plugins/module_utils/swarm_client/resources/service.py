@@ -28,6 +28,8 @@ from .service_values import (
 
 IMAGE = "TaskTemplate.ContainerSpec.Image"
 PLATFORMS = "TaskTemplate.Placement.Platforms"
+RECENT_SECONDS = 60
+"""A service whose task has failed this recently may be between two crashes, so it must last like a changed one."""
 RESOLVE = ("changed", "always", "never")
 REFERENCES = {"secrets": ("Secret", "/secrets", ""), "configs": ("Config", "/configs", "/")}
 
@@ -361,19 +363,28 @@ class Services:
         tasks = self.client.get("/tasks", filters={"service": {service["ID"]: True}, "_up-to-date": {"true": True}})
         return service, rollout.evaluate(service, tasks, self.client.get("/nodes"))
 
+    def _describe_rollback(self, service: Json, verdict: rollout.Verdict) -> str:
+        """The tasks that have caused a rollback are no longer up to date, so the verdict lacks their errors."""
+        tasks = self.client.get("/tasks", filters={"service": {service["ID"]: True}})
+        state, message = read(service, "UpdateStatus.State"), read(service, "UpdateStatus.Message")
+        return str(rollout.describe(service["Spec"]["Name"], verdict.running, verdict.desired, state, message, tasks))
+
     def wait(self, name, fresh, timeout, rolled_back=False):
         """Wait for a successful verdict and return it. After a change (`fresh`), tasks must outlast the monitor window.
         With `rolled_back`, wait for a completed rollback instead. Raises ClientError on failure or timeout."""
         stability = rollout.Stability()
+        recently = time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(time.time() - RECENT_SECONDS))
         for _waited in poll(timeout):
             service, verdict = self.observe(name)
             state = read(service, "UpdateStatus.State") or ""
             if rolled_back and state == "rollback_completed" and verdict.running == verdict.desired:
                 return verdict
             if verdict.kind == rollout.FAILED and not (rolled_back and state == "rollback_completed"):
-                raise ClientError(verdict.text)
-            hold = verdict.hold / SECOND if fresh else 0.0
+                raise ClientError(self._describe_rollback(service, verdict) if "rollback" in state else verdict.text)
+            hold = verdict.hold / SECOND if fresh or verdict.last_failure > recently else 0.0
             lasted = stability.measure((verdict.kind, verdict.marker), time.monotonic())
             if not rolled_back and verdict.has_converged(lasted, hold):
+                if not verdict.desired and mode_of(service["Spec"]) == "global":
+                    self.warnings.append(f"the global service {name} runs on no node; check its placement")
                 return verdict
         raise ClientError(f"not converged after {timeout} s. {verdict.text}")

@@ -51,6 +51,9 @@ def check_objects(desired: Desired, state: State, uses_key: bool = False) -> Ite
         if (stack := labels_of(state.find_service(short) or {}).get(NAMESPACE, desired.name)) != desired.name:
             text = f"service {desired.to_full_name(short)} belongs to stack {stack}; rename the service or the project"
             yield Finding(INVALID, short, desired.prefix_place(short, "", text))
+        elif (found := state.find_service(short)) and NAMESPACE not in labels_of(found):
+            fact = f"service {desired.to_full_name(short)} exists outside of any stack, and these files replace it"
+            yield Finding(PROJECT, desired.name, fact).to_warning()
         for name in dict.fromkeys(mount["source"] for mount in given["mounts"] if is_declared(mount)):
             if not _UNIQUE.search(name):
                 yield from _check_volume(short, name, desired, state, uses_key)

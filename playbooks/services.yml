@@ -56,7 +56,7 @@
 
     - name: Declare services
       swarm.cluster.swarm_service:
-      args: "{{ services_logins | combine(services_exact, swarm_services_declared[item]) }}"
+      args: "{{ services_logins | combine(services_exact, {'return_service': false}, swarm_services_declared[item]) }}"
       loop: "{{ range(swarm_services_declared | length) | list }}"
       loop_control:
         label: "{{ swarm_services_declared[item].name }}"

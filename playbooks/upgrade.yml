@@ -117,7 +117,7 @@
 
 # Managers are always upgraded one at a time, to keep the quorum.
 - name: Upgrade managers
-  hosts: upgrade_manager:upgrade_leader
+  hosts: "{{ ['upgrade_manager', 'upgrade_leader'] | select('in', groups) | join(':') or 'all:!all' }}"
   strategy: linear
   become: true
   become_method: "{{ lookup('swarm.cluster.become_method') }}"

@@ -126,6 +126,6 @@ async def test_a_password_does_not_lose_its_dollar(upgraded, tmp_path):
         definition: {services: {a: {image: a, environment: {A: $PW, B: "{{ pw | replace('$', '$$') }}"}}}}
 """
     printed = await play(upgraded, tmp_path, text)
-    assert "has a $" in printed and "hunter" not in printed and "not intended" not in printed
+    assert "environment.A: a value" in printed and "hunter" not in printed and "not intended" not in printed
     [service] = upgraded.store.view().all(Service)
     assert service.spec.task_template.container_spec.env == ["A=a$hunter", "B=a$hunter"]

@@ -78,3 +78,9 @@ async def test_a_service_hides_a_former_secret(swarm, module):
     await module("swarm_service", **web, labels={"a": MARKER}, container_labels={"a": MARKER}, mounts=[mount])
     diff = str((await module("swarm_service", **web))["diff"])
     assert MARKER not in diff and "/mnt" in diff
+
+
+async def test_a_result_can_omit_the_service(swarm, module):
+    web = {"name": "web", "image": "web", "wait": False, "resolve_image": "never"}
+    result = await module("swarm_service", **web, env={"A": MARKER}, return_service=False)
+    assert result["changed"] and MARKER not in str(result)

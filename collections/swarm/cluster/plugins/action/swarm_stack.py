@@ -277,8 +277,8 @@ class ActionModule(Declaring):
         fact = "a value from a vault has a $, which Compose replaces in a definition"
         remedy = "put the value into env and write ${NAME}, or add the filter replace('$', '$$')"
         likely_meant = set(re.findall(r"(?<!\w)\$([A-Z][A-Z0-9_]+)\b", vaulted))
-        if any(blank["name"] in names - likely_meant for blank in findings.blanks):
-            raise AnsibleActionFail(f"{fact}: {remedy}") from None
+        if places := [blank["place"] for blank in findings.blanks if blank["name"] in names - likely_meant]:
+            raise AnsibleActionFail(f"{places[0].rstrip(': ')}: {fact}: {remedy}") from None
         if names:
             self._display.warning(f"{fact}: if that is not intended, {remedy}")
 

@@ -50,6 +50,12 @@ options:
       - With O(state=present), replace all tasks even if nothing changed. This always reports a change.
     type: bool
     default: false
+  return_service:
+    description:
+      - Whether the result has the service, whose environment C(-v) prints. With V(false), C(service) is empty.
+    type: bool
+    default: true
+    version_added: 0.9.0
   wait:
     description:
       - Whether to wait until the service converges. If enabled, a paused update or a rollback fails the task.
@@ -252,7 +258,8 @@ class Service(Declaration):
 
     def result(self):
         """The service as it is now."""
-        found = {"service": self.services.find(self.name) or {}}
+        service = self.services.find(self.name) if self.params["return_service"] else None
+        found = {"service": service or {}}
         if self.job_run:
             found["run"] = self.job_run
         if self.verdict:
@@ -316,6 +323,7 @@ def main():
             "exact": {"type": "bool"},
             "force_update": {"type": "bool", "default": False},
             "resolve_image": {"type": "str", "choices": list(RESOLVE), "default": "changed"},
+            "return_service": {"type": "bool", "default": True},
             "wait": {"type": "bool", "default": True},
             "wait_timeout": {"type": "int", "default": 300},
         },

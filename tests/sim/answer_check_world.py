@@ -29,7 +29,7 @@ from swarm_agent.model.stack.deployments import Beginning, DeploymentResult
 from swarm_agent.model.stack.site_checks import SitePhase, SiteQuestion
 from swarm_agent.router import answer_checks, probes
 from swarm_agent.router.plan import Server
-from swarm_agent.router.probes import Answer
+from swarm_agent.router.probes import ProbeAnswer
 
 from .orchestration_world import update_config, world
 from .virtual_time import run
@@ -85,14 +85,14 @@ class Router:
         ]
         route = max(routes, key=lambda route: len(route.path), default=None)
         if route is None or route.rules.allow:  # no visitor is on an allowlist
-            return "router", Answer(403 if route else 404)
+            return "router", ProbeAnswer(403 if route else 404)
         if not (servers := self.select_servers(route.service_id)):
             site.waits += 1
             return None
         task_id = site.w.rng.choice(servers).task_id
         headers = {"Host": host, "Accept-Language": "de"}
         answer = site.answer(task_id, path.removeprefix(route.stripped_prefix) or "/", headers)
-        answer = Answer(200) if isinstance(answer, Page) else answer
+        answer = ProbeAnswer(200) if isinstance(answer, Page) else answer
         self._silences[task_id] += Silence(1, answer.status in (HANGS, ABANDONED), answer.status == ABANDONED)
         if answer.status not in (HANGS, ABANDONED):
             tally = Tally(1, is_failure(answer.status) or bool(answer.flaw))
@@ -193,7 +193,7 @@ class Site:
         request = Request(path)
         request.headers, request.task_id, request.age = headers, task_id, now() - self.started[task_id]
         answer = self.versions.get(self.images[task_id], lambda path: 200)(request)
-        return Answer(answer) if isinstance(answer, int) else answer
+        return ProbeAnswer(answer) if isinstance(answer, int) else answer
 
     def forward(self, request):
         """Answer as nginx does in front of the service `app`."""
@@ -201,14 +201,14 @@ class Site:
         if app is None or not (servers := self.by_service[app.id]):
             return 502
         answer = self.answer(self.w.rng.choice(servers).task_id, request, request.headers)
-        return 502 if answer == Answer() else answer
+        return 502 if answer == ProbeAnswer() else answer
 
     async def probe(self, server, path, headers):
         await asyncio.sleep(0.01)
         self.probes[path] += 1
         answer = self.answer(server.task_id, path, headers)
         if isinstance(answer, Page):
-            return await asyncio.sleep(answer.seconds, Answer(200))
+            return await asyncio.sleep(answer.seconds, ProbeAnswer(200))
         if answer.status in (HANGS, ABANDONED):
             await asyncio.Event().wait()
         return answer

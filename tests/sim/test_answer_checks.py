@@ -467,3 +467,20 @@ async def test_the_reports_of_level_6_routers_suffice(site, config):
     assert await site.deploy("v2") == "completed"
     assert now() - began < 8 and not site.check.doubtful
     assert await site.deploy("v3", broken) == "rollback_completed"
+
+
+@with_site
+async def test_the_watch_waits_for_the_counts_of_a_busy_router(site):
+    await site.create(replicas=1)
+    site.invite(10)
+    await asyncio.sleep(20)
+    delays = {}
+    for router in site.routers:
+
+        async def read_late(router=router, read=router.read_counters):
+            if "v2" in site.serving:
+                await asyncio.sleep(delays.pop(router, 0))
+            return await read()
+
+        delays[router], router.read_counters = 12, read_late
+    assert await site.deploy("v2", lambda path: 200 if path == "/" else 500) == "rollback_completed"

@@ -18,7 +18,7 @@ from swarm_agent.model.routing.answer_checks import NO_ANSWER, Flaw
 from swarm_agent.model.specs import ReplicatedJob, ServiceMode
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import SECOND
-from swarm_agent.router.probes import Answer
+from swarm_agent.router.probes import ProbeAnswer
 from swarm_agent.status.releases import name_suspect
 from swarm_agent.worker.listeners import ListenerWatch
 from swarm_agent.worker.sockets import Socket
@@ -29,7 +29,7 @@ from .virtual_time import clock
 CHECK = "swarm.update.check"
 MONITOR = 10  # seconds, as for a Compose service without a health check
 API, STRIP = {"swarm.http.path": "/api"}, {"swarm.http.path": "/api", "swarm.http.strip_path": "true"}
-TO_LOGIN = Answer(302, "/login")
+TO_LOGIN = ProbeAnswer(302, "/login")
 LISTEN = 10  # the kernel's number of that state
 LOOPBACK = Socket(LISTEN, port=80, loopback=True, address="127.0.0.1")
 OTHER_PORT = Socket(LISTEN, port=8000, loopback=False, address="0.0.0.0")
@@ -171,7 +171,7 @@ BAD = {
         always(404), "/up answered 404", labels={CHECK: "/up"}, old_labels={CHECK: "/up"}, seen={200}
     ),
     "400": Release(always(400), "answered 400", seen={200}),
-    "redirect loop": Release(lambda path: Answer(301, f"https://shop.test{path}"), "in a loop", seen={200}),
+    "redirect loop": Release(lambda path: ProbeAnswer(301, f"https://shop.test{path}"), "in a loop", seen={200}),
     "broken login": Release(at_root(TO_LOGIN, 500), "500 at /login", at_root(TO_LOGIN), seen={200, 302}),
     "broken backend": Release(always(500), CHECK, changes=("app",)),
     "broken backend and changed proxy": Release(always(500), CHECK, changes=("app", "web")),
@@ -190,7 +190,7 @@ BAD = {
     "loopback, stop-first as with a volume": Release(
         image="slow:180", listens=LOOPBACK, cause="127.0.0.1:80", config=STOP_FIRST
     ),
-    "truncated responses": Release(always(Answer(200, flaw=Flaw.TRUNCATED)), "truncated", seen={200}),
+    "truncated responses": Release(always(ProbeAnswer(200, flaw=Flaw.TRUNCATED)), "truncated", seen={200}),
     "API without /, 500 elsewhere": Release(at_root(404, 500), "failed", at_root(404), needs_visitors=True),
     "renamed, 500": Release(always(500), "answered 500", changes=("www",), seen={200}),
     "new host name, 500": Release(always(500), "answered 500", labels={"swarm.http.host": "new.test"}, seen={200}),

@@ -8,7 +8,7 @@ from swarm_agent.model import levels
 from swarm_agent.model.errors import Conflict, FailedPrecondition
 from swarm_agent.model.routing.answer_checks import NO_ANSWER
 from swarm_agent.model.specs import Replicated, ServiceMode
-from swarm_agent.router.probes import Answer
+from swarm_agent.router.probes import ProbeAnswer
 
 from .answer_check_world import ABANDONED, HANGS, LABELS, UNROUTED, now, with_site
 
@@ -143,7 +143,7 @@ async def test_removed_routes_and_stopped_or_exempt_services_are_not_judged(site
 )
 @with_site
 async def test_a_redirect_is_followed_to_the_services_of_the_same_stack(site, labels, state):
-    site.versions["v1"] = lambda path: Answer(302, "/login/form") if path == "/" else 500
+    site.versions["v1"] = lambda path: ProbeAnswer(302, "/login/form") if path == "/" else 500
     login = await site.add("login", "login1", labels)
     await site.create()
     result = await release(site, login, lambda path: 500 if path == "/login/form" else 200)

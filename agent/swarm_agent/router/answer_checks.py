@@ -32,7 +32,7 @@ from swarm_agent.model.routing.route_messages import TaskListener
 from swarm_agent.system.background import end, spawn
 
 from .plan import Server, Standby
-from .probes import Answer, browse
+from .probes import ProbeAnswer, browse
 from .tallies import AnswerCounts, RecentPast, parse_paths
 
 PERIOD = 0.5  # seconds between two counts, and at first between two probes of a failing task
@@ -62,7 +62,7 @@ def _now() -> float:
     return asyncio.get_running_loop().time()
 
 
-class _Series:
+class _ProbeSeries:
     """The answers of one task or version to one probe. `reply` is what the leader hears."""
 
     def __init__(self, index: int) -> None:
@@ -75,7 +75,9 @@ class _Series:
         self._blamed_since = 0.0
         self._outcomes: deque[bool] = deque(maxlen=WINDOW)
 
-    def add(self, answer: Answer, port: int, *, failed: bool, counts: bool = True, shared: bool = False) -> ProbeReply:
+    def add(
+        self, answer: ProbeAnswer, port: int, *, failed: bool, counts: bool = True, shared: bool = False
+    ) -> ProbeReply:
         """Add an answer. A failure that is `shared` with the old version counts neither by its number nor its time."""
         self._failures = self._failures + 1 if failed else 0
         self.has_passed = self.has_passed or not failed
@@ -109,8 +111,8 @@ class _CheckRun:
         self._counters, self._past, self._changed = counters, past, changed
         self._servers: Mapping[str, Sequence[Server]] = {}
         self._standby: Sequence[str] = ()
-        self._new: dict[tuple[str, int], _Series] = {}  # by task and probe
-        self._old = [_Series(index) for index in range(len(order.probes))]
+        self._new: dict[tuple[str, int], _ProbeSeries] = {}  # by task and probe
+        self._old = [_ProbeSeries(index) for index in range(len(order.probes))]
         self._surveyed: set[int] = set()
         self._traffic = AnswerFindings()
         self._first_silences: Mapping[str, Silence] = {}
@@ -158,7 +160,7 @@ class _CheckRun:
                 self._surveyed.add(index)
                 spawn(self.jobs, self._survey_old(index), f"old/{index}")
             for task_id in self._list_targets(probe, self.order.new):
-                series, name = self._new.setdefault((task_id, index), _Series(index)), f"{task_id}/{index}"
+                series, name = self._new.setdefault((task_id, index), _ProbeSeries(index)), f"{task_id}/{index}"
                 if self._is_watched(series) and name not in busy:
                     spawn(self.jobs, self._watch_new(series, task_id), name)
 
@@ -175,12 +177,12 @@ class _CheckRun:
         wanted = set(task_ids)
         return [server for server in servers if server.task_id in wanted]
 
-    def _is_watched(self, series: _Series) -> bool:
+    def _is_watched(self, series: _ProbeSeries) -> bool:
         return self.order.counts or series.reply is None or not series.reply.is_convincing
 
     async def _request(
-        self, series: _Series, probe: TaskProbe, routes: Sequence[ProbeRoute], task_ids: Sequence[str]
-    ) -> tuple[Answer, int]:
+        self, series: _ProbeSeries, probe: TaskProbe, routes: Sequence[ProbeRoute], task_ids: Sequence[str]
+    ) -> tuple[ProbeAnswer, int]:
         """Probe the next of these tasks. Returns its answer and its port."""
         turn = series.turn = series.turn + 1
 
@@ -189,11 +191,11 @@ class _CheckRun:
             return servers[turn % len(servers)] if servers else None
 
         if (server := choose(probe.listener)) is None:
-            return Answer(), probe.listener.port
+            return ProbeAnswer(), probe.listener.port
         async with self._room:
             return await browse(server, probe, routes, choose), server.port
 
-    async def _watch_new(self, series: _Series, task_id: str) -> None:
+    async def _watch_new(self, series: _ProbeSeries, task_id: str) -> None:
         """Probe a task until its answers convince and the watch is over."""
         probe, began = self.order.probes[series.index], _now()
         while self._is_watched(series) and task_id in self._list_targets(probe, self.order.new):
@@ -205,7 +207,7 @@ class _CheckRun:
             pause = max(WATCH_PERIOD if reply.is_convincing else PERIOD, (_now() - began) / 100)
             await asyncio.sleep(min(pause, LONGEST_PAUSE))
 
-    async def _probe_new(self, series: _Series, task_id: str, is_early: bool) -> ProbeReply:
+    async def _probe_new(self, series: _ProbeSeries, task_id: str, is_early: bool) -> ProbeReply:
         """Send one probe. A failure is reported together with a later answer of the old version."""
         index, began = series.index, _now()
         alarm = asyncio.get_running_loop().call_later(series.slowest + OVERDUE, self._note_overdue, series)
@@ -253,11 +255,11 @@ class _CheckRun:
         answer, port = await self._request(series, probe, self.order.old_routes, self.order.old)
         return series.add(answer, port, failed=is_failure(answer.status) or bool(answer.flaw))
 
-    def _note(self, series: _Series, reply: ProbeReply) -> None:
+    def _note(self, series: _ProbeSeries, reply: ProbeReply) -> None:
         series.reply = reply
         self._changed()
 
-    def _note_overdue(self, series: _Series) -> None:
+    def _note_overdue(self, series: _ProbeSeries) -> None:
         if series.reply is not None:
             self._note(series, replace(series.reply, overdue=True))
 

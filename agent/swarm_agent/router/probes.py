@@ -39,7 +39,7 @@ HEADERS = {
 ChooseServer = Callable[[TaskListener], Server | None]
 
 
-class Answer(NamedTuple):
+class ProbeAnswer(NamedTuple):
     """A response. `cookies` are its Set-Cookie headers, and `led_to` is the path at the end of redirects."""
 
     status: int = NO_ANSWER
@@ -49,7 +49,7 @@ class Answer(NamedTuple):
     led_to: str = ""
 
 
-async def send_request(server: Server, path: str, headers: Mapping[str, str]) -> Answer:
+async def send_request(server: Server, path: str, headers: Mapping[str, str]) -> ProbeAnswer:
     """Send one GET request to a task."""
     url = f"{server.protocol}://{server.address}:{server.port}{path}"
     name = headers["Host"] if server.protocol == "https" else None
@@ -58,8 +58,10 @@ async def send_request(server: Server, path: str, headers: Mapping[str, str]) ->
     with contextlib.suppress(aiohttp.ClientError, OSError, ValueError):
         async with session, session.get(url, headers=headers, allow_redirects=False, server_hostname=name) as response:
             cookies = tuple(response.headers.getall("Set-Cookie", ()))
-            return Answer(response.status, response.headers.get("Location", ""), cookies, await _read_body(response))
-    return Answer()
+            return ProbeAnswer(
+                response.status, response.headers.get("Location", ""), cookies, await _read_body(response)
+            )
+    return ProbeAnswer()
 
 
 async def _read_body(response: aiohttp.ClientResponse) -> Flaw | None:
@@ -74,16 +76,18 @@ async def _read_body(response: aiohttp.ClientResponse) -> Flaw | None:
     return None
 
 
-async def browse(server: Server, probe: TaskProbe, routes: Sequence[ProbeRoute], choose: ChooseServer) -> Answer:
+async def browse(server: Server, probe: TaskProbe, routes: Sequence[ProbeRoute], choose: ChooseServer) -> ProbeAnswer:
     """Return the last answer to a probe. `choose` finds the task for the target of a redirect."""
     with contextlib.suppress(TimeoutError):
         async with asyncio.timeout(PROBE_TIMEOUT):
             answer = await send_request(server, probe.path, _make_headers(server, probe.host, probe.prefix, {}))
             return await _follow_redirects(answer, URL(f"https://{probe.url}"), routes, choose)
-    return Answer()
+    return ProbeAnswer()
 
 
-async def _follow_redirects(answer: Answer, url: URL, routes: Sequence[ProbeRoute], choose: ChooseServer) -> Answer:
+async def _follow_redirects(
+    answer: ProbeAnswer, url: URL, routes: Sequence[ProbeRoute], choose: ChooseServer
+) -> ProbeAnswer:
     cookies: dict[str, str] = {}
     for _hop in range(MOST_REDIRECTS + 1):
         target = _read_target(answer, url)
@@ -92,14 +96,14 @@ async def _follow_redirects(answer: Answer, url: URL, routes: Sequence[ProbeRout
         url = target
         cookies |= {cookie.partition("=")[0]: cookie.partition(";")[0] for cookie in answer.cookies}
         if location := _redirect_as_router(route, url):
-            answer = Answer(308, location)
+            answer = ProbeAnswer(308, location)
         elif route.listener is not None and (server := choose(route.listener)):
             path = "/" + url.raw_path_qs.removeprefix(route.prefix).removeprefix("/")
             answer = await send_request(server, path, _make_headers(server, url.raw_host or "", route.prefix, cookies))
         else:
             return answer
         answer = answer._replace(led_to=url.raw_path[:LONGEST_PATH])
-    return Answer(answer.status, flaw=Flaw.LOOP)
+    return ProbeAnswer(answer.status, flaw=Flaw.LOOP)
 
 
 def _make_headers(server: Server, host: str, prefix: str, cookies: Mapping[str, str]) -> dict[str, str]:
@@ -108,7 +112,7 @@ def _make_headers(server: Server, host: str, prefix: str, cookies: Mapping[str, 
     return {name: value for name, value in headers.items() if value}
 
 
-def _read_target(answer: Answer, url: URL) -> URL | None:
+def _read_target(answer: ProbeAnswer, url: URL) -> URL | None:
     """Return where a redirect leads, if that is a port of the routers."""
     if answer.status not in REDIRECTS or not answer.location:
         return None

@@ -78,11 +78,14 @@ class AnswerCounts:
         self._usual_rate, self._broken_share = usual_rate, _measure_broken_share(before, paths)
         self._first_request: tuple[float, int] | None = None  # to a new task: its time, and the good answers until then
         self._blamed = 0
+        self._has_new_task = False
+        self._served_since: float | None = None
         self._totals: deque[tuple[float, Tally]] = deque()  # of the last BURST seconds
 
     def add(self, order: AnswerCheckOrder, growth: Mapping[str, Tally]) -> None:
         """Add the requests of all tasks since the last call."""
         self.new = sum((growth[task_id] for task_id in order.new if task_id in growth), self.new)
+        self._has_new_task = self._has_new_task or not growth.keys().isdisjoint(order.new)
         self._old = sum((growth[task_id] for task_id in order.old if task_id in growth), self._old)
 
     def summarize(self, paths: Mapping[str, Tally], now: float) -> AnswerFindings:
@@ -92,7 +95,10 @@ class AnswerCounts:
         excused = self.new.failed - self._blamed
         self._find_burst(self.new - Tally(excused, excused), now)
         old, before = self._omit_broken_paths(self._old), self._omit_broken_paths(self._before)
-        return AnswerFindings(new=self.new, old=old, before=before, excused=excused, burst=self._burst)
+        if self._has_new_task and self._served_since is None:
+            self._served_since = now
+        watched = 0 if self._served_since is None else int(now - self._served_since)
+        return AnswerFindings(new=self.new, old=old, before=before, excused=excused, burst=self._burst, watched=watched)
 
     def _omit_broken_paths(self, old: Tally) -> Tally:
         """A path that the old version always failed must not excuse the new version's failures on other paths."""

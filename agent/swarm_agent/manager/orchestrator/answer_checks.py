@@ -110,6 +110,10 @@ class AnswerCheckStep:
             return False
         if None in self._by_router and not self._has_waited(began):
             return False
+        seconds = update_config(plan.service).monitor / SECOND
+        is_early = any(verdicts.lags_behind(findings, seconds) for findings in self._by_router if findings is not None)
+        if is_early and running and not self._has_waited(watched_until):
+            return False
         probes = verdicts.pick_worst(map(self._judge_task, running))
         traffic = verdicts.judge_traffic(self._findings, is_final=plan.is_due(watched_until + LONGER_WATCH * SECOND))
         worst = verdicts.pick_worst([probes, traffic])

@@ -206,6 +206,12 @@ def _describe_answer(reply: ProbeReply) -> str:
 # --- visitors --------------------------------------------------------------------------------------------------------
 
 
+def lags_behind(findings: AnswerFindings, monitor_seconds: float) -> bool:
+    """Return whether a router with visitors has counted less than half of the watch. A busy one switches late."""
+    has_visitors = (findings.before + findings.old + findings.new).requests > 0
+    return findings.counted and has_visitors and findings.watched < monitor_seconds // 2
+
+
 def judge_traffic(findings: AnswerFindings, *, is_final: bool = False) -> Judgement:
     """Compare the shares of failed and of unanswered requests of the new and the old version. More visitors cannot be
     ordered, so a question that is still open when the watch `is_final` ends as a warning."""

@@ -1,7 +1,7 @@
 """Runs the site checks of deployments, by the rules of orchestrator/verdicts.py.
 
 A client's question is stored in its `Deployment`, from which the routers get their orders (answer_check_orders.py).
-Each poll judges their latest findings. A new leader lacks only `_Memory`, so it continues a check and waits anew.
+Each poll judges their latest findings. A new leader lacks only `_CheckMemory`, so it continues a check and waits anew.
 """
 
 from __future__ import annotations
@@ -58,7 +58,7 @@ def _now() -> float:
 
 
 @dataclass(slots=True)
-class _Memory:
+class _CheckMemory:
     """When a check was last polled, last stored, and last had a verdict (or began), and what its polls have seen."""
 
     polled: float = field(default_factory=_now)
@@ -78,11 +78,11 @@ class SiteChecks(SingleLoop):
     def __init__(self, store: Store, reports: HostReports) -> None:
         super().__init__(store, every=ABANDONED)
         self._reports = reports
-        self._memories: dict[str, _Memory] = {}
+        self._memories: dict[str, _CheckMemory] = {}
 
     async def reconcile(self) -> None:
         checked = self._store.view().find(Deployment, probed="yes")
-        self._memories = {entry.id: self._memories.get(entry.id, _Memory()) for entry in checked}
+        self._memories = {entry.id: self._memories.get(entry.id, _CheckMemory()) for entry in checked}
         for entry in checked:
             if _now() - self._memories[entry.id].polled >= ABANDONED:
                 await self._store.update(partial(_end_check, id_=entry.id))
@@ -95,7 +95,7 @@ class SiteChecks(SingleLoop):
             return _PASSED
         if entry.site is None or entry.site.question != question:
             await store.update(partial(_begin_check, id_=id_, question=question))
-            self._memories[id_] = _Memory()
+            self._memories[id_] = _CheckMemory()
             for _look in range(LOOKS):
                 if (result := await self._look(store, id_, question)).state is not CheckState.CHECKING:
                     return result
@@ -103,7 +103,7 @@ class SiteChecks(SingleLoop):
         return await self._look(store, id_, question)
 
     async def _look(self, store: Store, id_: str, question: SiteQuestion) -> SiteResult:
-        view, memory = self._store.view(), self._memories.setdefault(id_, _Memory())
+        view, memory = self._store.view(), self._memories.setdefault(id_, _CheckMemory())
         entry = history.find_running(view, id_)
         if entry.site is None or entry.site.question != question:  # another poll has overtaken this one
             return SiteResult()
@@ -111,7 +111,7 @@ class SiteChecks(SingleLoop):
             return noted
         memory.polled = _now()
         memory.longest_wait = max(memory.longest_wait, _now() - memory.decided)
-        site = _Site(view, entry, self._reports, memory.longest_wait)
+        site = _SiteLook(view, entry, self._reports, memory.longest_wait)
         if question.phase is SitePhase.BEFORE:
             if (baseline := site.make_baseline()) is None:
                 return SiteResult()
@@ -157,7 +157,7 @@ def _note_result(tx: Tx, id_: str, check: SiteCheck) -> None:
         tx.update(replace(entry, site=check, evidence=entry.evidence | evidence))
 
 
-class _Site:
+class _SiteLook:
     """One look at a site's findings (pure). `waited`: the seconds for which the check has had no verdict."""
 
     def __init__(self, view: Reader, entry: Deployment, reports: HostReports, waited: float) -> None:

@@ -172,6 +172,7 @@ class AnswerFindings(Object, frozen=True):
     burst: Tally = Tally()  # the worst few seconds of `new`, without the excused failures
     new_silence: Silence = Silence()
     old_silence: Silence = Silence()  # at the check's start
+    watched: Count = 0  # seconds that the counts cover since the proxy has had a new task; from level 7 on
     counted: bool = False  # the counters have been read; from level 7 on
 
 

@@ -126,7 +126,7 @@ async def test_a_default_is_not_blamed_for_a_plain_file(shop, team):
 
 async def test_a_rotation_counts_although_its_deployment_has_failed(shop, team, monkeypatch):
     for user in ("admin", "colleague"):
-        team.commit(environment=["PW"])
+        team.commit(environment=["PW"], deploy={"update_config": {"failure_action": "pause"}})
         team.enter(user, "PW=hunter1")
         await shop("deploy")
     team.enter("admin", "PW=hunter2")

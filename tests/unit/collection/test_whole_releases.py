@@ -201,3 +201,21 @@ async def test_a_new_guard_stays_only_if_nothing_else_stays_with_it(shop, faults
     guarded = {"image": "admin:1", "labels": labels | more | {"swarm.http.allow": "10.0.0.0/8"}}
     output = await release(shop, 2, code=1, admin=guarded)
     assert ("swarm.http.allow" in shop.spec("admin").labels) == stays != ("still lacks the guard" in output)
+
+
+async def test_a_proxy_is_restarted_if_it_misses_a_backend_that_was_created_again(shop, monkeypatch):
+    await release(shop, 1, backend={"image": "web:1"})
+    first = shop.door.store.view().by_name(Service, "shop_backend").id
+
+    def ask(*_):
+        works = shop.door.store.view().get(Service, first) or shop.spec().task_template.force_update
+        return {"State": "passed" if works else "failed", "Evidence": "/"}
+
+    monkeypatch.setattr(SiteCheck, "_ask", ask)
+    assert "the site answers as before" in await release(shop, 1, code=1)
+
+
+async def test_the_plan_names_a_host_name_that_loses_its_last_route(shop):
+    await shop.deploy(1, labels=ROUTE)
+    assert "no longer served" not in await shop.deploy(1, {"www": {"image": "web:1", "labels": ROUTE}})
+    assert "https://shop.test is no longer served" in await shop.deploy(1)

@@ -165,6 +165,7 @@ class Stack(Declaration):
         except VariablesChanged as error:
             self.module.fail_json(msg=str(error), variables_changed=True)
         except ClientError as error:
+            self.always["changed"] = bool(outcome.done)
             if error.kind == Kind.NEEDS_ALL_LAYERS:
                 self.always["needs_all_layers"] = True
             raise

@@ -16,7 +16,8 @@ from ..api.client import Client
 from ..api.errors import ClientError
 from ..api.reading import Access
 from ..resources import history
-from ..resources.patch import read
+from ..resources.patch import labels_of, read
+from ..resources.routes import HOST_LABEL
 from ..resources.stack_variables import read_variables
 from ..rules.findings import Consent
 from . import progress
@@ -25,7 +26,7 @@ from .checking import find_contested_names
 from .checks.variables import review_rollback
 from .data import folder_reading, merges, writes
 from .data.backup_plans import advise_data_restore
-from .deployed import collect_specs, parse_dependencies, read_deployed
+from .deployed import collect_specs, parse_dependencies, plan_restart, read_deployed
 from .desired import Desired
 from .graphs import collect_reachable
 from .kept import as_deployed
@@ -88,7 +89,13 @@ class FailedRelease:
         returned = [short for short in old if short in plan.services or self._was_rolled_back(short, state)]
         # A fault of any other service is older than this release, and must not hold up the return.
         plan.needs = {it: {name: wait for name, wait in plan.needs[it].items() if name in returned} for it in returned}
-        report = _describe_return(state, plan, [it for it in old if it not in returned], reasons)
+        same = [
+            it.short
+            for it in self.plan.services.values()
+            if state.find_spec(it.short) == read(former.get(it.name), "Spec")
+        ]
+        unchanged = [short for short in same if short not in returned and state.find_service(short)]
+        report = _describe_return(state, plan, unchanged, reasons)
         if reasons:
             report.append(f"`swarm rollback {good.number}` returns these services too.")
         if old and (migrations := [it for it in find_newer_jobs(former, state) if it not in self.plan.smoke_tests]):
@@ -130,6 +137,19 @@ class FailedRelease:
         return progress.is_rolled_back(now) and read(now, "UpdateStatus") != read(then, "UpdateStatus")
 
 
+def plan_proxy_restart(state: State, applied: Plan) -> Plan:
+    """Plan new tasks for the routed services that the return has not created, unless they would lose written files."""
+    created = {change.name for change in applied.services.values() if change.current is None}
+    names = [
+        name
+        for name, service in state.services.items()
+        if HOST_LABEL in labels_of(service)
+        and name not in created
+        and state.written.keys().isdisjoint(task["ID"] for task in state.list_tasks(service))
+    ]
+    return plan_restart(state, names) if names else Plan()
+
+
 def _describe_return(state: State, plan: Plan, unchanged: list[str], reasons: dict[str, str]) -> list[str]:
     groups = {
         "rolled back to the old version": list(map(state.to_full_name, plan.needs)),
@@ -138,9 +158,7 @@ def _describe_return(state: State, plan: Plan, unchanged: list[str], reasons: di
     }
     lines = [f"{title}: {', '.join(names)}" for title, names in groups.items() if names]
     if created := ", ".join(change.name for change in plan.services.values() if not change.current):
-        lines.append(
-            f"{created}: created again, with a new address. A proxy that keeps the old one needs `swarm restart`."
-        )
+        lines.append(f"{created}: created again, with a new address")
     return lines + describe_staying(reasons)
 
 

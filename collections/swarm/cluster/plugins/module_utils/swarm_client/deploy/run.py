@@ -33,6 +33,7 @@ from .checks import ancestry, machine
 from .data import folder_reading, writes
 from .data.backing_up import BackupMaker
 from .data.project_folders import CONTENT
+from .deployed import read_deployed
 from .desired import LOCAL, Desired, Options
 from .image.build_limit import limit_builder
 from .image.images import Builder, BuiltImages, collect_image_ids
@@ -41,7 +42,7 @@ from .moving.move import Move
 from .moving.planning import plan_with_move
 from .progress import FAILED, READY, RETURNED, UP, Status
 from .reading import read_state
-from .returning import FailedRelease
+from .returning import FailedRelease, plan_proxy_restart
 from .reviewing import Review, check_plan
 from .rollout import site
 from .rollout.applying import Applier
@@ -180,7 +181,25 @@ class Deployment:
         for short, status in outcome.statuses.items():
             if short in back.returned and status.state != FAILED:
                 outcome.statuses[short] = replace(status, state=RETURNED, text="rolled back with the release")
-        return True, [error.cause, *back.report, *(failed.site.describe_recovery() if failed.site else ())]
+        lines = [error.cause, *back.report]
+        try:
+            lines += self._recover_site(failed.site, back.plan, applier, frontend) if failed.site else []
+        except ClientError as second:
+            lines.append(f"cannot confirm that the site works again: {second}")
+        return True, lines
+
+    def _recover_site(self, check: site.SiteCheck, applied: Plan, applier: Applier, frontend: Frontend) -> list[str]:
+        """Check the site after the return, and return the lines for the report.
+
+        A service that was created again has a new address, and a proxy such as nginx resolves names only once."""
+        status, lines = check.await_recovery(), []
+        if status.state != READY and any(change.current is None for change in applied.services.values()):
+            state = read_deployed(self._access, self._desired.name)
+            if (plan := plan_proxy_restart(state, applied)).changes:
+                Rollout(self._client, state, plan, applier, self._options).run(frontend.show_progress)
+                lines.append(f"restarted, so that they find the new address: {', '.join(plan.services)}")
+                status = check.await_recovery()
+        return [*lines, status.text] if status.text else lines
 
     def _plan_and_pull(self, frontend: Frontend, tell: Tell) -> tuple[State, Plan]:
         state, plan = self._make_checked_plan()

@@ -84,6 +84,7 @@ def _plan_project(desired: Desired, state: State, options: Options) -> Plan:
     last_steps.order_last_steps(declared, options.wait, plan)
     add_services([declared[short] for short in plan.needs if short in declared], orphans, options, plan)
     route_moves.review_route_moves(needs, state, plan)
+    route_moves.warn_of_lost_names(state, plan)
     backup_plans.add_backups(backups, plan)
     plan.findings += gaps.check_gaps(desired, state, plan, options.origin)
     if options.wait:  # otherwise a rollback may need the old versions

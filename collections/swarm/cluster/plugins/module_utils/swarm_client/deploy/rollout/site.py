@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import time
+from dataclasses import replace
 
 from ...api.answers import Json
 from ...api.client import Client
-from ...api.errors import ClientError
 from ...api.failover import write_once
 from ...api.polling import poll
 from ...resources import history
@@ -46,16 +46,13 @@ class SiteCheck:
         """Discard the evidence, because the stack has changed again."""
         self._round += 1
 
-    def describe_recovery(self) -> list[str]:
-        """Check the site again after the release has gone back, and return the result or the error as lines."""
+    def await_recovery(self) -> Status:
+        """Check the site again after the release has gone back. The text is the line for the report, or empty."""
         self.begin_round()
-        try:
-            for _waited in poll(RECOVERY_SECONDS, POLL):
-                if (status := self.read_status()).state != WORKING:
-                    break
-        except ClientError as error:
-            return [f"cannot check the site again: {error}"]
-        return [f"{_RECOVERIES[status.state]}: {status.evidence}"] if status.evidence else []
+        for _waited in poll(RECOVERY_SECONDS, POLL):
+            if (status := self.read_status()).state != WORKING:
+                break
+        return replace(status, text=status.evidence and f"{_RECOVERIES[status.state]}: {status.evidence}")
 
     def _ask(self, phase: str) -> Json:
         return dict(write_once(lambda: self._client.post(self._path, {"Phase": phase, "Round": self._round})))

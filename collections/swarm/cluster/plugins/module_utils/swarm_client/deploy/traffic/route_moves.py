@@ -15,12 +15,14 @@ from ...api.answers import Json
 from ...resources.patch import labels_of
 from ...resources.routes import read_route_claims
 from ...resources.stack_successors import frees_claim, is_in_the_way
+from ...rules.findings import Kind, Severity
 from ..changes import DeclareService, Plan, Remove
 from ..graphs import Needs, add_waits, sort_needs
 from ..progress import READY
 from ..state import State
 from .guards import OPEN, build_guard_table, find_guards, get_present_spec
 
+UNROUTED = Kind("unrouted", Severity.WARNING, "the host name", "The routers stop serving a host name.")
 LEVEL = 5
 """The feature level at which two services of a stack may claim one route."""
 TAKEOVER_LEVEL = 7
@@ -55,6 +57,15 @@ def review_route_moves(wanted: Needs | None, state: State, plan: Plan) -> None:
                     f"route. To keep it closed, guard all of {name} first, and open it after this deployment."
                 )
                 plan.warn(OPEN, name, fact)
+
+
+def warn_of_lost_names(state: State, plan: Plan) -> None:
+    """Warn about each host name that no service has after the plan. The site check judges only routes that stay."""
+    before = {it["Spec"]["Name"]: it["Spec"] for it in state.all_services}
+    after = before | {name: {} for name in plan.removed_services} | {it.name: it.spec for it in plan.services.values()}
+    old, new = ({host for spec in specs.values() for host, _path in _read_claims(spec)} for specs in (before, after))
+    for host in sorted(old - new):
+        plan.warn(UNROUTED, host, f"https://{host} is no longer served, because no service keeps a route for it")
 
 
 def _read_claims(spec: Json) -> set[tuple[str, str]]:

@@ -98,7 +98,7 @@ def test_a_base_is_built_first_and_a_broken_build_keeps_no_name(manager, project
     shop.write("base/Dockerfile", "FROM alpine\nRUN touch /other")
     output = shop.deploy(V="2", code=1)
     assert "can't open '/version'" in output and "start_period" in output
-    for line in ("new version: shop_base", "rolled back to the old version: shop_app", "left as they were: shop_last"):
+    for line in ("rolled back to the old version: shop_base, shop_app", "left as they were: shop_last"):
         assert line in output
     assert manager.engine("inspect --format {{.Id}} shop-app").out == good
     assert len(manager.engine("images -q swarm-build/shop").lines) == 3 and shop.inside("app", "cat /version") == ["1"]

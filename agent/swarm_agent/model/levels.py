@@ -22,7 +22,7 @@ lowers it. Whatever an older agent would drop or misread is used only from its l
 | | | maintenance mode, error pages and compression |
 | 7 | 0.9 | the foreign writers of volumes; the allowed findings of deployments |
 | | | route settings for each version; the takeover of routes; the listeners of starting tasks |
-| | | the site checks of deployments; probes that follow redirects |
+| | | the site checks of deployments; probes that follow redirects; the mark of a release that has gone back |
 """
 
 from __future__ import annotations

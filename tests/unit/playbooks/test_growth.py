@@ -69,4 +69,4 @@ def test_only_nodes_that_differ_from_the_inventory_are_changed(hosts: Fleet) -> 
     done = hosts.play("site.yml")
     assert done.code == 0, done.text
     changed = {call["arguments"]["name"]: call["arguments"].get("labels") for call in hosts.calls("swarm_node")}
-    assert changed == {"id-node4": {"disk": "ssd"}, "id-node6": None}
+    assert changed == {"id-node4": {"disk": "ssd"}, "id-node6": {}}

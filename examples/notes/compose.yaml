@@ -43,7 +43,7 @@ services:
         restart: true
 
   db:
-    image: postgres:17
+    image: postgres:17-trixie
     environment:
       POSTGRES_PASSWORD_FILE: /run/secrets/db_password
     secrets: [db_password]

@@ -99,14 +99,14 @@ def test_one_command_brings_the_last_backup_back(notes: NotesCluster, repository
     notes.lose(*OLD)
     notes.renew("host2", installed=True)
     for name in NEW:
-        notes.lab.host(name).engine("rmi postgres:17")
+        notes.lab.host(name).engine("rmi postgres:17-trixie")
     said = notes.agree(restore(notes, repository, *NEW).removesuffix(" --yes"))
     assert "host replace" not in said and "may be missing" not in said and "NOT restored" not in said
     assert f"Volume {VOLUME} gets backup" in said and "Project notes needs `swarm deploy`" in said
     assert f"Point notes.test to {notes.lab.host('host2').address}, {notes.lab.host('host4').address}" in said
     assert "Access key anna can log in" in said and "bert" not in said
     assert "no: image lost" in notes.run("swarm history").out
-    assert "docker save postgres:17 | swarm docker load" in notes.run("swarm deploy", code=1).err
+    assert "docker save postgres:17-trixie | swarm docker load" in notes.run("swarm deploy", code=1).err
     notes.give_images([notes.lab.host(NEW[0])])
     notes.run("swarm deploy")
     notes.check(*NEW)

@@ -1,6 +1,6 @@
 """Stand-ins for the public images that examples/ names, because the lab's hosts reach no registry.
 
-    postgres:17           Debian's PostgreSQL. It starts as the official image does, with POSTGRES_PASSWORD_FILE.
+    postgres:17-trixie    Debian's PostgreSQL. It starts as the official image does, with POSTGRES_PASSWORD_FILE.
     python:3.13-alpine    Debian's Python with pip and busybox. pg8000 is installed, so pip needs no index for it.
 
 Each is an archive of a root file system, cached in `.cache/lab/stand-ins/`. Standard library only.
@@ -54,7 +54,7 @@ class Recipe:
 
 
 RECIPES = {
-    "postgres:17": Recipe(
+    "postgres:17-trixie": Recipe(
         programs=(
             *(f"{POSTGRES}/bin/{name}" for name in ("postgres", "initdb", "psql", "pg_isready")),
             *(f"{POSTGRES}/lib/{name}.so" for name in ("plpgsql", "dict_snowball")),
@@ -88,6 +88,7 @@ def load(home: Home, host: str) -> list[str]:
             changes = [f"--change={change}" for change in recipe.changes]
             run([*engine, "import", "--message", VERSION, *changes, str(_archives(home) / name), name], timeout=900)
             loaded.append(name)
+    run([*engine, "tag", "postgres:17-trixie", "postgres:17"])  # for other projects, and the examples of releases
     return loaded
 
 

@@ -6,59 +6,26 @@ writes the recording that `make recording` takes.
 """
 
 import re
-import tempfile
-from contextlib import ExitStack, closing
-from pathlib import Path
+from contextlib import ExitStack
 
 import pytest
 
 from tests.support import recording, stand_ins
 from tests.support.clusterkit import nodes, running
-from tests.support.labkit import ROOT, run
-from tests.support.laptop import UID, Laptop
-from tests.support.reader import Step, sections
+from tests.support.labkit import ROOT
+from tests.support.new_user import FIRST_SITE, GROW, OWN_NAME, User
 from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.lab(installed=False), pytest.mark.story, pytest.mark.timeout(1800)]
 
-FIRST_SITE, GROW = (sections(ROOT / "docs" / "start" / name) for name in ("first-site.md", "grow.md"))
 RECORDING = ROOT / "tests" / "output" / "deploy.svg"
-OWN_NAME = "notes.example"  # the cluster's own CA signs it, so that nothing asks a public one
-VARYING = re.compile(r" {2,}|SHA256:\S+|\b[0-9a-f]{8,}\b|\b\d[\d.]* ?(?:s|seconds?|min|[kM]i?B)\b")
-
-
-class User:
-    """Somebody with a computer and a shell, who puts the lab's values in place of the manual's."""
-
-    def __init__(self, lab, cleanup):
-        self.laptop = Laptop(Path(cleanup.enter_context(tempfile.TemporaryDirectory(prefix="laptop-", dir="/tmp"))))
-        self.laptop.create()
-        self.laptop.variables |= {"PATH": f"{self.laptop.home}/.local/bin:{self.laptop.variables['PATH']}"}
-        self.reader = cleanup.enter_context(closing(self.laptop.reader()))
-        self.addresses = {f"192.0.2.{number}": host.address for number, host in enumerate(lab, 11)}
-        self.values = self.addresses | {"notes.example.com": OWN_NAME}
-
-    def follow(self, steps):
-        for step in steps:
-            shown = tuple(VARYING.sub("…", self._entered(line)) for line in step.shown)
-            self.reader.follow([Step(self._entered(step.command), shown)])
-
-    def _entered(self, text):
-        for example, value in self.values.items():
-            text = text.replace(example, value)
-        return text
 
 
 @pytest.fixture(scope="module")
 def owner(lab):
     with ExitStack() as cleanup:
         user = User(lab, cleanup)
-        user.laptop.install_pipx()
-        user.laptop.write(".ssh/id_ed25519", lab.home.key.read_text(), "600")
-        user.laptop.write(".ssh/known_hosts", lab.home.known_hosts.read_text())
-        repository = user.laptop.repository()
-        run(["chown", "-R", f"{UID}:{UID}", str(repository)])
-        user.values["git clone URL"] = f"git clone {repository}"
+        user.become_owner(lab.home.key, lab.home.known_hosts)
         yield user
 
 

@@ -81,7 +81,12 @@ RECIPES = {
 
 def load(home: Home, host: str) -> list[str]:
     """Give a host's engine the images that it lacks, and return their names."""
-    engine = ["docker", "--host", f"unix://{socket_target(home, host, 'engine.sock')}"]
+    return load_into_engine(home, socket_target(home, host, "engine.sock"))
+
+
+def load_into_engine(home: Home, socket: Path) -> list[str]:
+    """Do the same for the engine behind a socket."""
+    engine = ["docker", "--host", f"unix://{socket}"]
     loaded = []
     for name, recipe in RECIPES.items():
         if VERSION not in attempt([*engine, "image", "inspect", "--format", "{{.Comment}}", name]).stdout:

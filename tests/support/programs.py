@@ -13,7 +13,7 @@ import shutil
 import subprocess
 import sys
 import tempfile
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from ansible_collections.swarm.lab.plugins.module_utils.image import DEBIAN_KEYS
@@ -56,21 +56,7 @@ def from_debian(package: str, program: str, release: str, change: Callable[[Path
     """
 
     def download(folder: Path) -> Path:
-        for name in ("lists/partial", "archives/partial", "root"):
-            (folder / name).mkdir(parents=True)
-        source = f"deb [signed-by={DEBIAN_KEYS} check-valid-until=no] http://deb.debian.org/debian {release} main"
-        (folder / "sources.list").write_text(source + "\n")
-        settings = {
-            "Dir::Etc::SourceList": folder / "sources.list", "Dir::Etc::SourceParts": os.devnull,
-            "Dir::State::Lists": folder / "lists", "Dir::State::status": os.devnull, "Dir::Cache": folder,
-            "Debug::NoLocking": "true", "APT::Sandbox::User": getpass.getuser(),
-        }  # fmt: skip
-        apt = ["apt-get", "-qq", *(f"-o{key}={value}" for key, value in settings.items())]
-        subprocess.run([*apt, "update"], check=True)
-        subprocess.run([*apt, "install", "--download-only", "--no-install-recommends", package], check=True)
-        for archive in (folder / "archives").glob("*.deb"):
-            if archive.name.startswith(("lib", "zlib", f"{package}_")):
-                subprocess.run(["dpkg-deb", "--extract", archive, folder / "root"], check=True)
+        _unpack_packages(folder, [package], release)
         if change:
             change(folder / "root" / program)
         loader = next(path for path in (folder / "root").glob("**/*-linux-gnu/ld-linux*")).relative_to(folder / "root")
@@ -82,6 +68,30 @@ def from_debian(package: str, program: str, release: str, change: Callable[[Path
         return folder / "root"
 
     return _cached(f"{package}-{release}{'-changed' if change else ''}", download) / "run"
+
+
+def unpack_debian(packages: Sequence[str], release: str) -> Path:
+    """Return a folder with the files of these packages and of their libraries."""
+    return _cached(f"{'+'.join(packages)}-{release}", lambda folder: _unpack_packages(folder, packages, release))
+
+
+def _unpack_packages(folder: Path, packages: Sequence[str], release: str) -> Path:
+    for name in ("lists/partial", "archives/partial", "root"):
+        (folder / name).mkdir(parents=True)
+    source = f"deb [signed-by={DEBIAN_KEYS} check-valid-until=no] http://deb.debian.org/debian {release} main"
+    (folder / "sources.list").write_text(source + "\n")
+    settings = {
+        "Dir::Etc::SourceList": folder / "sources.list", "Dir::Etc::SourceParts": os.devnull,
+        "Dir::State::Lists": folder / "lists", "Dir::State::status": os.devnull, "Dir::Cache": folder,
+        "Debug::NoLocking": "true", "APT::Sandbox::User": getpass.getuser(),
+    }  # fmt: skip
+    apt = ["apt-get", "-qq", *(f"-o{key}={value}" for key, value in settings.items())]
+    subprocess.run([*apt, "update"], check=True)
+    subprocess.run([*apt, "install", "--download-only", "--no-install-recommends", *packages], check=True)
+    for archive in (folder / "archives").glob("*.deb"):
+        if archive.name.startswith(("lib", "zlib", *(f"{package}_" for package in packages))):
+            subprocess.run(["dpkg-deb", "--extract", archive, folder / "root"], check=True)
+    return folder / "root"
 
 
 def traefik() -> Path:

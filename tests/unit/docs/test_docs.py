@@ -17,6 +17,11 @@ from tests.compat.clients import CLIENTS, DOCKER_PY
 from tests.docs_commands import PAGES, ROOT, Command, commands
 
 
+@pytest.fixture(scope="module")
+def parsers():
+    return {"swarm": swarm_parser(), "swarmctl": build_parser()}
+
+
 @pytest.mark.parametrize(
     "command",
     [item for item in commands() if "ansible-playbook" in item.text],
@@ -37,8 +42,8 @@ def test_playbooks_and_their_variables_exist(command: Command) -> None:
     [item for item in commands() if item.text.startswith(("swarmctl ", "swarm "))],
     ids=lambda command: f"{command.page}: {command.text}",
 )
-def test_the_programs_accept_their_documented_commands(command: Command) -> None:
-    parser = swarm_parser() if command.text.startswith("swarm ") else build_parser()
+def test_the_programs_accept_their_documented_commands(command: Command, parsers) -> None:
+    parser = parsers[command.text.split()[0]]
     try:
         parser.parse_args(shlex.split(re.split(r" [|>] ", command.text)[0])[1:])
     except SystemExit as end:

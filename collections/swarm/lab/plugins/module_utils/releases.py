@@ -27,8 +27,8 @@ class Release:
 
 ENGINES = {
     "20.10": Release("bookworm", newer="forky"),
-    "26.1": Release("trixie", ("docker-cli",), newer="forky"),
-    "28.5": Release("trixie", ("docker-cli",), newer="forky", installed=True),
+    "26.1": Release("trixie", ("docker-cli", "docker-buildx"), newer="forky"),
+    "28.5": Release("trixie", ("docker-cli", "docker-buildx"), newer="forky", installed=True),
 }
 OLDEST, *_, NEWEST = ENGINES
 SUITES = {release.suite: engine for engine, release in ENGINES.items() if not release.installed}
@@ -37,6 +37,6 @@ BARE = "bare"
 """Takes the place of an engine's version for hosts that have none. They run Debian sid, and can install its engine."""
 ARM = "arm64"
 """Takes that place for the emulated arm64 host, which has the engine of its Debian release."""
-RELEASES = {**ENGINES, BARE: Release("sid"), ARM: Release("trixie", ("docker-cli",))}
+RELEASES = {**ENGINES, BARE: Release("sid"), ARM: Release("trixie", ("docker-cli", "docker-buildx"))}
 OFFERED = "/usr/share/lab/packages"
 """Folder on hosts with an old engine. It holds an apt repository with the packages of the newest engine."""

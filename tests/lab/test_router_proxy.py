@@ -42,6 +42,12 @@ def forwarded(answer):
     return sorted(f"{name}: {value}" for name, value in answer["headers"] if "forwarded" in name or "real" in name)
 
 
+@pytest.mark.parametrize("haproxy", ["sid"], indirect=True)
+async def test_the_newest_haproxy_takes_the_configuration_without_a_warning(rig):
+    check = await asyncio.create_subprocess_exec(rig.program, "-c", "-dW", "-f", rig.site.config)
+    assert await check.wait() == 0
+
+
 async def test_the_exact_name_wins_over_a_wildcard_and_then_the_longest_path(rig):
     routes = [
         ("shop.test", "api", "/api"),

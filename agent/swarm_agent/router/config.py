@@ -165,6 +165,10 @@ class Frame:
   .if version_atleast(2.8)
   tune.memory.hot-size 4194304
   .endif
+  # Without it, HAProxy warns. The first releases of 3.1 may not know it.
+  .if version_atleast(3.2)
+  tune.lua.bool-sample-conversion normal
+  .endif
   lua-load {site.actions}
 {confined}""" + "".join(f"  {rule}\n" for rule in logger)
 

@@ -1,4 +1,4 @@
-"""A reload makes Docker 28.0 to 29.2 forget the address of host-gateway. swarm_engine must not leave it like that."""
+"""A reload makes Docker 28.0 to 29.2 forget host-gateway and its address pools. swarm_engine must repair that."""
 
 import json
 
@@ -9,6 +9,8 @@ from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.lab(count=1, engine="28.5")
 
+POOL = "172.28.0.0/16"
+
 
 def test_host_gateway_works_after_the_module_and_no_container_stops_or_starts(lab, tmp_path):
     def has_gateway():
@@ -16,6 +18,7 @@ def test_host_gateway_works_after_the_module_and_no_container_stops_or_starts(la
 
     host = lab.host("host1")
     options = json.loads(host.exec("cat /etc/docker/daemon.json").out) | {"live-restore": False}
+    options["default-address-pools"] = [{"base": POOL, "size": 24}]
     host.exec("cat > /etc/docker/daemon.json && systemctl restart docker", stdin=json.dumps(options))
     host.engine("run --detach --name own --publish 8099:80 whoami")
     host.engine("run --detach --name off --restart always whoami")
@@ -28,8 +31,10 @@ def test_host_gateway_works_after_the_module_and_no_container_stops_or_starts(la
     play(str(tmp_path / "engine.yml"))
     assert has_gateway() and host.engine("inspect", "--format={{.State.Pid}}", "own").out == process
     eventually(lambda: host.http(8099))
+    assert POOL in host.exec("docker info").out
     state = host.engine("inspect", "--format={{.State.Status}} {{.HostConfig.RestartPolicy.Name}}", "off").out
     assert state == "exited always"
 
     host.exec("systemctl reload docker")  # shows that this engine has the fault
     eventually(lambda: not has_gateway())
+    assert POOL not in host.exec("docker info", check=False).out

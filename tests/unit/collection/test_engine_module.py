@@ -229,6 +229,17 @@ def test_an_engine_that_a_reload_damages_is_restarted(host: Host, version: str, 
     assert host.log == ["reload live-restore=false", *["restart live-restore=true"] * restarts]
 
 
+@pytest.mark.parametrize(
+    ("version", "is_damaged"), [("26.1.5+dfsg1", False), ("27.0.1", True), ("29.8.1", True), ("29.8.2", False)]
+)
+def test_an_engine_keeps_its_address_pools_also_in_an_uninstall(host: Host, version: str, is_damaged: bool) -> None:
+    host.engine("docker.io", version)
+    host.info = {"ServerVersion": version, "DefaultAddressPools": [{"Base": "172.28.0.0/16", "Size": 24}]}
+    host.run()
+    host.run(state="restored")
+    assert [line.split()[0] for line in host.log] == ["reload", "restart" if is_damaged else "reload"]
+
+
 def test_such_an_engine_is_not_restarted_if_that_would_stop_containers(host: Host) -> None:
     host.engine("docker.io", "29.1.3")
     host.info = {"ServerVersion": "29.1.3"}

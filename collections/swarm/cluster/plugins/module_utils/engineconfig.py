@@ -87,14 +87,19 @@ def needed_action(keys, after=None):
     return "reload" if RELOADABLE.issuperset(keys) else "restart"
 
 
-def is_damaged_by_reload(version):
-    """Return whether a reload makes this engine forget host-gateway, and from 29.0 its option dns, until a restart.
-    See https://github.com/moby/moby/issues/52057."""
-    numbers = tuple(int(number) for number in re.findall(r"\d+", version)[:2])
-    return (28, 0) <= numbers < (29, 3)
+def list_reload_losses(info: dict[str, Any]) -> list[str]:
+    """Return what a reload makes the engine with this description forget until its next start.
+
+    dns is lost only from 29.0 (moby/moby#52057). Lost pools make `docker info` fail from CLI 29 on (moby/moby#53812).
+    """
+    version = tuple(int(number) for number in re.findall(r"\d+", info.get("ServerVersion") or "")[:3])
+    losses = ["host-gateway", "dns"] if (28, 0) <= version < (29, 3) else []
+    if info.get("DefaultAddressPools") and (27, 0) <= version < (29, 8, 2):
+        losses.append("default-address-pools")
+    return losses
 
 
-def change(path, options, version=""):
+def change(path, options, reload_losses=()):
     """Predict the effect of these options: the action, and the resulting options that matter to the cluster.
 
     Raises ValueError if the file is invalid.
@@ -103,6 +108,6 @@ def change(path, options, version=""):
     after = overlay(before, options)
     told = {name: after.get(name) for name in ("live-restore", "iptables", "firewall-backend")}
     action = needed_action(changed_keys(before, after), after)
-    if action and after.get("live-restore") and is_damaged_by_reload(version):
+    if action and after.get("live-restore") and reload_losses:
         action = "restart"
     return {"action": action, **told}

@@ -18,7 +18,8 @@ description:
     kept.
   - C(live-restore) is enabled unless O(options) disables it. It takes effect before any engine restart, so containers
     keep running. The engine restarts only if a reload cannot apply the changes.
-  - Docker 28.0 to 29.2 also restarts after each reload, because a reload breaks its C(host-gateway) and C(dns). If
+  - Docker 28.0 to 29.2 also restarts after each reload, because a reload breaks its C(host-gateway) and C(dns).
+    So does Docker 27.0 to 29.8.1 with C(default-address-pools), where a reload breaks C(docker info). If
     that would stop containers, the module only warns.
   - An engine in Docker's own swarm mode cannot have C(live-restore). Unless O(options) disables that option, the module
     leaves such an engine and its options as they are, and warns.
@@ -208,12 +209,13 @@ def read_engine_info():
 
 def needs_restart_after_reload(module, info, options):
     """Return whether a reload damages the engine, and a restart can repair it without stopping a container."""
-    if not engineconfig.is_damaged_by_reload(info.get("ServerVersion") or ""):
+    losses = engineconfig.list_reload_losses(info)
+    if not losses:
         return False
     if options.get("live-restore"):
         return True
     module.warn(
-        f"After a reload, Docker {info['ServerVersion']} gives new containers no valid host-gateway or dns. A restart "
+        f"After a reload, Docker {info['ServerVersion']} has invalid values for {', '.join(losses)}. A restart "
         f"fixes that, but would stop this host's containers. When they may stop, run: systemctl restart "
         f"{module.params['service']}"
     )
@@ -283,9 +285,12 @@ def choose_options(module, record, before):
 
 
 def would_suffer_from_reload(info, options):
-    """Return whether a reload would break something that this host's containers use."""
-    if not engineconfig.is_damaged_by_reload(info.get("ServerVersion") or ""):
+    """Return whether a reload would break something that this host uses."""
+    losses = engineconfig.list_reload_losses(info)
+    if not losses:
         return False
+    if "default-address-pools" in losses:
+        return True
     engine = Client(ENGINE_SOCKET, 10)
     try:
         containers = [engine.get(f"/containers/{it['Id']}/json") for it in engine.get("/containers/json", all=True)]

@@ -252,7 +252,7 @@ def main():
         present, wanted = engineconfig.read(ENGINE_CONFIG), module.params["engine_options"]
         if module.params["engine_exact"]:
             wanted = engine_changes.EngineChanges(ENGINE_CONFIG).make_exact(present, wanted)
-        facts["engine_change"] = engineconfig.change(ENGINE_CONFIG, wanted, facts["engine_version"])
+        facts["engine_change"] = engineconfig.change(ENGINE_CONFIG, wanted, facts["engine_reload_losses"])
         options = engineconfig.overlay(present, wanted)
     except (PermissionError, ValueError) as error:
         facts["engine_change"] = {"error": f"{ENGINE_CONFIG}: {error}"}

@@ -71,7 +71,7 @@ class ExpiryWatch:
         stored, now = self._certificates.stored, _now()
         return (
             f"{CERTIFICATES_EXPIRED} This node's certificate expired on {stored.valid_until:%Y-%m-%d %H:%M} "
-            f"UTC, and its clock says {now:%Y-%m-%d %H:%M}. If that is wrong, correct the clock. "
+            f"UTC, and its clock says {now:%Y-%m-%d %H:%M} UTC. If that is wrong, correct the clock. "
             f"{self._remedy(stored, now)} See {DISASTERS_PAGE}"
         )
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 import sys
 import time
 from collections.abc import Callable
@@ -10,9 +9,7 @@ from pathlib import Path
 
 from rich.console import Console
 
-from swarm_agent.model.service.extensions import read_duration
 from swarm_agent.model.stack.access import USER
-from swarm_agent.model.times import rfc3339
 from swarm_cli.questions import add_yes, ask_on_terminal
 from swarm_cli.table import TextTable
 from swarm_cli.verbs import Commands, add_group, add_json, add_verb
@@ -20,6 +17,7 @@ from swarm_client.api.client import Client
 from swarm_client.api.errors import ClientError
 from swarm_client.operations import access
 from swarm_client.operations.access import KeyChange, Login
+from swarm_client.rules.typed_times import parse_expiry
 
 from .console import console_for
 
@@ -145,17 +143,10 @@ def _public_key(file: str) -> str:
 
 
 def _expiry(text: str | None) -> str:
-    if text is None or text == "never":
-        return ""
-    if re.match(r"\d{4}-", text):
-        return text  # the cluster reads it
     try:
-        life = read_duration(text)
-    except ValueError:
-        life = 0
-    if not life:
-        raise ClientError(f"--expires {text!r}: write a duration such as 90d, a date such as 2030-01-31, or never")
-    return rfc3339(time.time_ns() + life)
+        return "" if text is None else parse_expiry(text, time.time())
+    except ValueError as error:
+        raise ClientError(f"--expires {error}") from None
 
 
 def list_keys(client: Client, console: Console, as_json: bool) -> None:

@@ -16,7 +16,7 @@ from swarm_client.api.errors import ClientError
 from swarm_client.operations.diagnosis import ProblemList, read_problems
 from swarm_client.resources.cluster import count_running_tasks, node_summary, read_membership, set_labels
 from swarm_client.resources.ends import read_explanation
-from swarm_client.rules.words import format_count
+from swarm_client.rules.words import format_count, format_stamp
 
 from . import quorum
 from .encryption import show_encryption
@@ -201,7 +201,7 @@ def history_table(steps: list[dict[str, Any]]) -> TextTable:
         name, _, task_id = step["Name"].rpartition(".")
         state, wanted = step["State"], step["DesiredState"]
         state = state if state == wanted else f"{state}, wanted {wanted}"
-        made = step["CreatedAt"][:19].replace("T", " ")
+        made = format_stamp(step["CreatedAt"])
         table.add_row(made, f"{name}.{task_id[:12]}", step.get("Hostname", ""), state, step["Why"])
     return table
 

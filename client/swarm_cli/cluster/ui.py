@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
+import re
 import secrets
 import time
 from pathlib import Path
 
 from rich.console import Console
 
-from swarm_agent.model.service.extensions import read_duration
 from swarm_agent.model.times import rfc3339
 from swarm_cli.questions import add_yes, ask_on_terminal
 from swarm_cli.table import TextTable
@@ -18,6 +18,7 @@ from swarm_cli.verbs import Commands, add_group, add_json, add_verb
 from swarm_client.api.client import Client, join_path
 from swarm_client.api.errors import ClientError, convert_error
 from swarm_client.resources.cluster import read_membership
+from swarm_client.rules.typed_times import parse_expiry
 
 PORT = 7080
 TOKENS = "/swarm-agent/v1/page-tokens"
@@ -35,7 +36,9 @@ def add_commands(commands: Commands) -> None:
     create = add_verb(actions, "create", create_token, "create a token and print it once")
     create.add_argument("name", metavar="NAME", help="the user's name; appears in the audit log")
     create.add_argument("--role", choices=("view", "operate"), default="view", help="default: %(default)s")
-    create.add_argument("--expires", default="90d", help="lifetime: 12h, 30d, … or off (default: %(default)s)")
+    create.add_argument(
+        "--expires", default="90d", metavar="WHEN", help="12h, 30d, a date, a time or never (default: %(default)s)"
+    )
     add_json(add_verb(actions, "ls", list_tokens, "list tokens"))
     remove = add_verb(actions, "rm", remove_token, "revoke a token")
     remove.add_argument("name", metavar="NAME")
@@ -90,10 +93,11 @@ def worker_error(managers: list[str]) -> str:
 def create_token(client: Client, console: Console, name: str, role: str, expires: str) -> None:
     """Create a token. It is printed once, and the cluster stores only its hash."""
     with convert_error(ValueError, "--expires"):
-        life = read_duration(expires)
+        expires_at = "" if re.fullmatch("0[smhd]?", expires) else parse_expiry(expires, time.time())
+        if "" < expires_at <= rfc3339(time.time_ns()):
+            raise ValueError(f"{expires!r} is in the past")
     text = secrets.token_urlsafe(24)
     digest = hashlib.sha256(text.encode()).hexdigest()
-    expires_at = rfc3339(time.time_ns() + life) if life else ""
     client.post(TOKENS, {"Name": name, "Role": role, "Hash": digest, "ExpiresAt": expires_at})
     console.print(text)
 

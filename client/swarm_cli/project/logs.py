@@ -28,7 +28,8 @@ from swarm_client.resources.logs import FAILED, LEVEL, UNREACHABLE, Search
 from swarm_client.resources.patch import read
 from swarm_client.resources.volumes import read_feature_level
 from swarm_client.rules.patterns import COLOURS, compile_pattern
-from swarm_client.rules.values import SECOND, duration
+from swarm_client.rules.typed_times import CLOCK_SKEW, EXAMPLES, format_timestamp, format_zoned_time, parse_time
+from swarm_client.rules.values import SECOND
 
 from .log_purge import purge_stack
 from .log_streams import EngineLog, Line
@@ -52,7 +53,7 @@ def add_commands(commands: Commands) -> None:
     )
     parser.add_argument("-t", "--timestamps", action="store_true", help="print each line's time")
     for flag in ("--since", "--until"):
-        parser.add_argument(flag, type=_time, default=0, metavar="TIME", help="an age or a time: 10m, 2026-01-31T14:00")
+        parser.add_argument(flag, type=_time, default=0, metavar="TIME", help=f"an age or a time: {EXAMPLES}")
     parser.add_argument("--index", type=positive, help="only this replica")
     parser.add_argument("--task", type=_parse_task, metavar="ID", help="only this task, such as one run of a job")
     parser.add_argument("--grep", type=_parse_pattern, metavar="PATTERN", help="only lines that match, as in grep -P")
@@ -82,14 +83,12 @@ def _parse_pattern(text: str) -> re.Pattern[str]:
         raise argparse.ArgumentTypeError(str(error)) from None
 
 
-def _time(text: str) -> float:
-    with contextlib.suppress(ValueError):
-        return float(text) if re.fullmatch(r"[0-9.]+", text) else datetime.fromisoformat(text).timestamp()
+def _time(text: str) -> int:
+    """Return nanoseconds since 1970. As in Docker, 0 sets no limit."""
     try:
-        return max(float(time.time() - duration(text) / SECOND), 1.0)
-    except ValueError:
-        examples = "an age such as 10m nor a time such as 2026-01-31T14:00"
-        raise argparse.ArgumentTypeError(f"{text!r} is neither {examples}") from None
+        return 0 if text == "0" else max(parse_time(text, time.time()).start, SECOND)
+    except ValueError as error:
+        raise argparse.ArgumentTypeError(str(error)) from None
 
 
 class _Reader:
@@ -98,6 +97,7 @@ class _Reader:
         self.logs: dict[str, EngineLog] = {}
         self._colours: dict[str, str] = {}
         self._width = 0
+        self._times = {"since": format_timestamp(options.since), "until": format_timestamp(options.until)}
 
     def find(self, services: list[Json], tail: str) -> None:
         """Bring `logs` up to date."""
@@ -110,10 +110,7 @@ class _Reader:
                 and options.index in (None, task.get("Slot"))
                 and task["ID"].startswith(options.task or "")
             ):
-                name, query = (
-                    stack.label(by_id[task["ServiceID"]], task),
-                    {"tail": tail, "since": options.since, "until": options.until},
-                )
+                name, query = stack.label(by_id[task["ServiceID"]], task), {"tail": tail, **self._times}
                 found[task["ID"]] = self.logs.get(task["ID"]) or EngineLog(stack.manager.socket, task, name, query)
                 found[task["ID"]].task = task
                 self._choose_colour(name)
@@ -132,8 +129,7 @@ class _Reader:
             services=",".join([*(f"{stack.name}_{name}" for name in names), *names]),  # not all have the prefix
             tasks=options.task,
             slot=options.index,
-            since=f"{options.since:.6f}",
-            until=f"{options.until:.6f}",
+            **self._times,
             grep=options.grep.pattern if options.grep else None,
             tail=options.tail,
             requests=options.requests,
@@ -187,7 +183,7 @@ class _Reader:
                 lines.put(line)
             log.is_read = False
 
-        while not 0 < self._options.until < time.time():
+        while not 0 < self._options.until < time.time_ns():
             for log in (it for it in self.logs.values() if not it.is_read and not it.is_over):
                 self._output.warn(filter(None, [log.problem]))
                 log.is_read = True
@@ -215,6 +211,9 @@ def logs(session: Session, options: argparse.Namespace, output: Output) -> None:
     The command reports unreachable hosts and gaps in the logs.
     """
     _check_options(options)
+    if options.since / SECOND > time.time() + CLOCK_SKEW:
+        since = format_zoned_time(datetime.fromtimestamp(options.since / SECOND).astimezone())
+        output.warn([f'--since means {since}, which is in the future; name the day, as in "yesterday 23:00"'])
     stack = Stack(session)
     is_kept = read_feature_level(stack.client) >= LEVEL
     if not is_kept and (options.purge or options.requests):

@@ -137,7 +137,7 @@ async def test_a_name_that_exists_changes_only_with_replace(manager: Door) -> No
         (f"{ADD} --stack a,b", r"'a,b'.* 50\b"),
         (f"{ADD} --expires 2020-01-01", r"2020-01-01.* past"),
         (f"{ADD} --expires 2999-02-30", r"2999-02-30.* date"),
-        (f"{ADD} --expires 2999-01-01T12:00:00", r"2999-01-01T12:00:00.* date"),
+        (f"{ADD} --expires 2999-01-01T25:00:00", r"2999-01-01T25:00:00.* date"),
         (f"{ADD} --expires 0", r"--expires .*90d"),
         (f"{ADD} --expires=", r"--expires .*90d"),
         (f"{ADD} --role view --allow bind=/srv", r"view .*read-only"),

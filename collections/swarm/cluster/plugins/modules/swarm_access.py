@@ -60,7 +60,7 @@ options:
     default: []
   expires:
     description:
-      - When the key stops working, as an RFC 3339 time or as a date. A date means 00:00 UTC on that day.
+      - When the key stops working, as a time, a date or V(never). A date means 00:00 UTC on that day.
       - If omitted with O(state=present), the key does not expire.
     type: str
 seealso:
@@ -109,6 +109,7 @@ managers:
   sample: [{Hostname: host1, Address: 192.0.2.11, Port: 22, HostKeys: [ssh-ed25519 AAAAC3Nz...]}]
 """
 
+import time
 from typing import Any
 
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC, Client
@@ -118,6 +119,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.err
 )
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.failover import retry_races
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations import access
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.typed_times import parse_expiry
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_module import SwarmModule
 
 
@@ -142,11 +144,25 @@ def report_change(module: SwarmModule, change: access.KeyChange, result: dict[st
         module.warn(warning)
 
 
+def read_expiry(module: SwarmModule) -> str | None:
+    """Return the option `expires` as the API has it. A duration is refused, since each run would extend the key."""
+    typed, now = module.params["expires"], time.time()
+    if typed is None:
+        return None
+    try:
+        today, next_week = parse_expiry(typed, now), parse_expiry(typed, now + 7 * 86400)
+    except ValueError as error:
+        raise ClientError(f"expires: {error}") from None
+    if today != next_week:
+        raise ClientError(f"expires: {typed!r} would extend the key with each run; give a date such as {today[:10]}")
+    return today
+
+
 def extend_key(module: SwarmModule, client: Client, result: dict[str, Any]) -> None:
     params = module.params
     if unused := [option for option in ("public_key", "role", "stacks") if params[option] is not None]:
         module.fail_json(msg=f"state=granted does not change {', '.join(unused)}; omit that, or use state=present")
-    name, allow, expires = params["name"], params["allow"], params["expires"]
+    name, allow, expires = params["name"], params["allow"], read_expiry(module)
     if module.check_mode and access.find_key(client, name) is None:
         module.warn(f"there is no access key {name}; an earlier task must add it")
         result["changed"] = True
@@ -156,7 +172,7 @@ def extend_key(module: SwarmModule, client: Client, result: dict[str, Any]) -> N
 
 
 def declare(module: SwarmModule, client: Client, result: dict[str, Any]) -> None:
-    params, expires = module.params, module.params["expires"]
+    params, expires = module.params, read_expiry(module)
     grant = {option: params[option] for option in ("role", "stacks", "allow")}
     change = access.put_key(
         client,

@@ -14,6 +14,7 @@ from ..api.errors import ClientError, convert_error
 from ..api.polling import Tell, ignore
 from ..rules import backup_choice
 from ..rules.remedies import advise_verb
+from ..rules.typed_times import format_zoned_time
 from .backup_jobs import Backup, JobFailed, Jobs
 from .volumes import read_backups
 
@@ -71,7 +72,7 @@ def read_time(term: str) -> datetime | None:
 def pin_time(term: str) -> str:
     """Return a term that means the same on a host with another time zone, and at a later time."""
     until = read_time(term)
-    return backup_choice.format_zoned_time(until) if until else term
+    return format_zoned_time(until) if until else term
 
 
 def read_list(client: Client, name: str) -> BackupList:

@@ -7,9 +7,11 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
-from datetime import datetime, timedelta
+from datetime import UTC, datetime
 from typing import Protocol, TypeVar
 
+from .typed_times import CLOCK_SKEW, UnknownTime, format_zoned_time, parse_time
+from .values import SECOND
 from .words import format_stamp, parse_stamp
 
 HELP = (
@@ -19,20 +21,6 @@ NEWEST = ("", "latest", "newest")
 OTHER_IDS = "; a backup has a different id in the off-site copy, so select the backup by its time"
 TOGETHER_LEVEL = 6  # the feature level of `volume restore --together`
 SHORTEST_ID = 4  # characters
-
-_UNITS = {
-    **dict.fromkeys(("s", "sec", "second", "seconds"), 1),
-    **dict.fromkeys(("m", "min", "minute", "minutes"), 60),
-    **dict.fromkeys(("h", "hour", "hours"), 3600),
-    **dict.fromkeys(("d", "day", "days"), 86400),
-    **dict.fromkeys(("w", "week", "weeks"), 7 * 86400),
-}
-_AGE = re.compile(rf"(?P<count>[0-9]+|an?) ?(?P<unit>{'|'.join(_UNITS)}) ago")
-_MOMENT = re.compile(
-    r"(?P<day>today|yesterday|[0-9]{4}-[0-9]{2}-[0-9]{2})?"
-    r"((^|[ t])(?P<hour>[0-9]{1,2}):(?P<minute>[0-9]{2})(:(?P<second>[0-9]{2})(\.[0-9]+)?)?)?"
-    r" ?(?P<zone>z|utc|[+-][0-9]{2}:?[0-9]{2})?"
-)
 
 
 class Listed(Protocol):
@@ -61,41 +49,21 @@ def read_time(term: str, now: float) -> datetime | None:
     A time without a zone is in this machine's time zone."""
     if term in NEWEST or re.fullmatch(r"[0-9a-f]+", term):
         return None
-    text = " ".join(term.lower().split())
-    age, moment = _AGE.fullmatch(text), _MOMENT.fullmatch(text)
     try:
-        if age:
-            count = int(age["count"]) if age["count"].isdecimal() else 1
-            return datetime.fromtimestamp(int(now) - count * _UNITS[age["unit"]]).astimezone()
-        if moment and (moment["day"] or moment["hour"]):
-            return _read_moment(moment, now)
-    except (ValueError, OverflowError, OSError) as error:
-        raise ValueError(f"{term[:80]!r} cannot be the time of a backup: {error}") from None
-    raise ValueError(f"{term[:80]!r} does not identify a backup; give {HELP.partition(' (')[0]}")
+        typed = parse_time(term, now)
+    except UnknownTime:
+        raise ValueError(f"{term[:80]!r} does not identify a backup; give {HELP.partition(' (')[0]}") from None
+    start = typed.start // SECOND
+    until = datetime.fromtimestamp(min(typed.last_second, max(int(now), start)), UTC).astimezone(typed.zone)
+    if start > now + CLOCK_SKEW:
+        raise ValueError(f"{term[:80]!r} cannot be the time of a backup: {format_zoned_time(until)} is in the future")
+    return until
 
 
 def includes_present(term: str, now: float) -> bool:
     """Return whether the term would choose a backup that is made now. Raises ValueError."""
     until = read_time(term, now)
     return term in NEWEST if until is None else until.timestamp() >= int(now)
-
-
-def _read_moment(found: re.Match[str], now: float) -> datetime:
-    zone = datetime.strptime(re.sub("z|utc", "Z", found["zone"]), "%z").tzinfo if found["zone"] else None
-    today = datetime.fromtimestamp(now, zone).date()
-    day = {None: today, "today": today, "yesterday": today - timedelta(days=1)}.get(found["day"], found["day"])
-    hour, minute, second = (int(found[name] or 0) for name in ("hour", "minute", "second"))
-    start = datetime.fromisoformat(str(day)).replace(hour=hour, minute=minute, second=second, tzinfo=zone)
-    if start.timestamp() > now + 60:  # the clocks of a laptop and a host differ a little
-        raise ValueError(f"{format_zoned_time(start.astimezone(zone))} is in the future")
-    length = 1 if found["second"] else 60 if found["hour"] else 86400
-    last = (start + timedelta(seconds=length - 1)).timestamp()
-    return datetime.fromtimestamp(min(last, max(int(now), start.timestamp())), zone).astimezone(zone)
-
-
-def format_zoned_time(moment: datetime) -> str:
-    """Format a time with its zone, in a form that `read_time` accepts."""
-    return f"{moment:%Y-%m-%d %H:%M:%S} {moment.isoformat()[19:] if moment.utcoffset() else 'UTC'}"
 
 
 def select_backups_until(backups: Sequence[B], until: datetime) -> list[B]:

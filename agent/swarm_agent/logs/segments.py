@@ -7,6 +7,7 @@ import gzip
 import os
 import shutil
 import threading
+import time
 from pathlib import Path
 
 from . import layout
@@ -18,6 +19,7 @@ LEAST_CHARGE = 16 * 1024  # against the budget, which so also bounds the number 
 LEAST_BUDGET = 20 * 10**6  # a full disk is when the evidence is needed
 DISK_SHARE = 0.25  # of the space that would be free without the logs
 EVICTED_SHARE = 0.1  # of a service's logs at a time, so that a flood does not list its folder for each file
+COMPRESSION_SECONDS = 60.0  # after which a waiting segment counts in full, so that no flood outruns the budget
 ADJACENT = 60 * 10**9  # nanoseconds between two gaps that become one
 MOST_GAPS = 10  # of one service and reason; more become one
 
@@ -29,6 +31,7 @@ class SegmentStore:
         self.root, self._budget = root, budget
         self.uncompressed: dict[Path, None] = {}
         self._charges: dict[Path, int] = {}  # by the folder of a service
+        self._uncharged: dict[Path, float] = {}  # the segments whose final size is unknown, and since when
 
     def add(self, live: LiveLog, file: Path) -> None:
         """Turn a file that nobody writes any more into a segment."""
@@ -40,13 +43,26 @@ class SegmentStore:
             self._count(file.rename(live.service / Segment(*span, live.slot, live.task, status.st_ino).name))
 
     def _count(self, segment: Path) -> None:
-        size = segment.stat().st_size
-        self._charges[segment.parent] = self._charges.get(segment.parent, 0) + max(size, LEAST_CHARGE)
-        if size > SMALL and segment.suffix != COMPRESSED:
+        if segment.stat().st_size > SMALL and segment.suffix != COMPRESSED:
             self.uncompressed[segment] = None
+            self._uncharged[segment] = time.monotonic()
+        else:
+            self._charge(segment)
+
+    def _charge(self, segment: Path) -> None:
+        self._charges[segment.parent] = self._charges.get(segment.parent, 0) + max(segment.stat().st_size, LEAST_CHARGE)
+
+    def _charge_overdue(self) -> None:
+        """Count the segments whose compression has failed or is late."""
+        for segment, since in list(self._uncharged.items()):
+            if segment not in self.uncompressed or time.monotonic() - since >= COMPRESSION_SECONDS:
+                del self._uncharged[segment]
+                with contextlib.suppress(FileNotFoundError):  # it has expired or was purged
+                    self._charge(segment)
 
     def _delete(self, segment: Path) -> None:
-        self._charges[segment.parent] -= max(segment.stat().st_size, LEAST_CHARGE)
+        if self._uncharged.pop(segment, None) is None:
+            self._charges[segment.parent] -= max(segment.stat().st_size, LEAST_CHARGE)
         self.uncompressed.pop(segment, None)
         segment.unlink()
 
@@ -71,7 +87,8 @@ class SegmentStore:
                 folder.rmdir()
 
     def enforce_budget(self) -> None:
-        """Delete the oldest segments of the largest service until all fit."""
+        """Delete the oldest segments of the largest service until all fit. No compression may be running."""
+        self._charge_overdue()
         used = sum(self._charges.values())
         if used <= min(self._budget, LEAST_BUDGET):
             return

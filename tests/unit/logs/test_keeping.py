@@ -7,8 +7,11 @@ import shutil
 import time
 from types import SimpleNamespace
 
+import pytest
+
 from swarm_agent.logs import segments
 from swarm_agent.logs.keeper import DAY, LogKeeper
+from swarm_agent.logs.layout import LiveLog
 from swarm_agent.model.objects import Task
 from swarm_agent.model.stack.logs import KeptRequest, LogOrders
 from tests.support.waiting import until
@@ -176,3 +179,33 @@ async def test_files_that_the_engine_has_compressed_before_the_upgrade_are_a_nam
     container.file.with_suffix(".log.1.gz").touch()
     await host.logs.keep(Task(id="a", service_name="web"), container.file, {}, has_ended=True)
     assert await host.texts("") == [] and "missing" in host.notices[0]
+
+
+async def test_the_budget_waits_for_the_compression_of_a_removed_container(host):
+    await host.restart(budget=100_000)
+    earlier = await host.run("a")
+    earlier.say("five days ago")
+    earlier.remove()
+    container = await host.run("b")
+    for number in range(3):
+        container.say(*["x" * 1000] * 200)
+        if number < 2:
+            await rotate(container)
+    container.remove()
+    await until(lambda: len(host.files("*.gz")) == 3 or host.files("*.gap"))
+    assert await host.texts(grep="five") == ["five days ago"] and not host.notices
+
+
+@pytest.mark.parametrize("has_failed", [False, True])
+def test_a_file_counts_in_full_if_its_compression_fails_or_falls_behind(tmp_path, monkeypatch, has_failed):
+    store, container = segments.SegmentStore(tmp_path, 100_000), Container(tmp_path / "web")
+    container.say(*["x" * 1000] * 200)
+    store.add(LiveLog(tmp_path / "web", 1, "a"), container.file)
+    store.enforce_budget()
+    [segment] = store.uncompressed
+    if has_failed:
+        store.uncompressed.popitem()
+    else:
+        monkeypatch.setattr(segments, "COMPRESSION_SECONDS", 0)
+    store.enforce_budget()
+    assert not segment.exists()

@@ -249,7 +249,14 @@ async def test_a_disk_without_inodes_loses_the_build_cache_of_deployments_only(h
         ((), {}, ("json-file", OPTIONS)),
         ((), {"LogConfig": {"Type": "json-file"}}, ("json-file", {})),
         (("--log-opt", "max-size=1g"), {}, ("json-file", {"max-size": "1g"})),
-        (("--log-driver", "local"), {}, ("local", {})),
+        (("--log-driver", "local"), {}, ("json-file", OPTIONS)),
+        (("--log-driver", "local"), {"LogConfig": {"Type": "local"}}, ("local", {})),
+        (
+            ("--log-driver=local", "--log-opt=max-size=1g", "--log-opt=compress=true"),
+            {"LogConfig": {"Type": "", "Config": {"max-file": "7"}}},
+            ("json-file", {"max-size": "1g", "max-file": "7"}),
+        ),
+        (("--log-driver", "none"), {}, ("none", {})),
     ],
 )
 async def test_logs_are_limited_unless_somebody_has_chosen(engine, flags, own, wanted):

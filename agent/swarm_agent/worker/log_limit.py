@@ -1,6 +1,9 @@
-"""The size limit for the logs of tasks whose service, cluster and engine set no logging.
+"""The log driver and the size limit of tasks whose service and cluster name no driver.
 
-The limit is part of the container, not of the task, so no task restarts for it. The API does not show an engine's
+Hosts keep only the files of json-file. So it replaces an engine's default driver `local`, which takes the same options,
+and whose files no other program may read. Any other default sends the lines somewhere, and stays.
+
+Both are part of the container, not of the task, so no task restarts for them. The API does not show an engine's
 `log-opts`, but the engine adds them to each new container. So one is created, read and removed, once for each start of
 the engine.
 """
@@ -18,6 +21,7 @@ from .engine_calls import Engine
 log = logging.getLogger(__name__)
 
 DRIVER = "json-file"  # the engine's default, which has no limit of its own
+LOCAL = "local"
 OPTIONS = {"max-size": "10m", "max-file": "3"}  # with one file, `docker logs --follow` can hang (moby/moby#39235)
 
 
@@ -26,29 +30,34 @@ class LogLimit:
 
     def __init__(self, engine: Engine, probe: str) -> None:
         self._engine, self._probe = engine, probe
-        self._applies: bool | None = None
+        self._defaults: tuple[str, dict[str, str]] | None = None
         self._asking = asyncio.Lock()
 
     def forget(self) -> None:
         """The engine may have restarted with other settings."""
-        self._applies = None
+        self._defaults = None
 
     async def add_to(self, body: dict[str, Any]) -> None:
         """Give the limit to the body that creates a container, if it needs one. Raises EngineGone."""
-        if "LogConfig" in body["HostConfig"]:
+        own = body["HostConfig"].get("LogConfig", {})
+        if own.get("Type"):
             return
         async with self._asking:
             try:
-                if self._applies is None:
-                    self._applies = await self._engine_has_defaults(body["Image"])
+                self._defaults = self._defaults or await self._read_defaults(body["Image"])
             except EngineRefusal as error:
                 log.warning("cannot read the engine's log settings, so one task gets no log limit: %s", error)
-            if self._applies:
-                body["HostConfig"]["LogConfig"] = {"Type": DRIVER, "Config": OPTIONS}
+                return
+            driver, inherited = self._defaults
+        chosen = inherited | (own.get("Config") or {})
+        if driver == LOCAL or (driver == DRIVER and not chosen):
+            chosen.pop("compress", None)  # the host compresses the files that it keeps
+            body["HostConfig"]["LogConfig"] = {"Type": DRIVER, "Config": OPTIONS | chosen}
 
-    async def _engine_has_defaults(self, image: str) -> bool:
-        if (await self._engine.info()).get("LoggingDriver") != DRIVER:
-            return False
+    async def _read_defaults(self, image: str) -> tuple[str, dict[str, str]]:
+        driver = (await self._engine.info()).get("LoggingDriver", "")
+        if driver not in (DRIVER, LOCAL):
+            return driver, {}
         await self._engine.remove(self._probe)  # a crash may have left it
         try:
             body = {"Image": image, "Cmd": ["none"], "HostConfig": {"NetworkMode": "none"}}
@@ -56,4 +65,4 @@ class LogLimit:
             found = await self._engine.get(dict[str, Any], f"/containers/{created}/json")
         finally:
             await self._engine.remove(self._probe)
-        return not found["HostConfig"]["LogConfig"].get("Config")
+        return driver, found["HostConfig"]["LogConfig"].get("Config") or {}

@@ -64,7 +64,7 @@ def config(session: Session, options: argparse.Namespace, output: Output) -> Non
     elif options.form == "json" and not options.quiet:
         output.json(document)
     elif not options.quiet:
-        output.line(yaml.safe_dump(_without_nulls(document), sort_keys=False).rstrip("\n"))
+        output.line(yaml.safe_dump(_without_nulls(document), sort_keys=False, allow_unicode=True).rstrip("\n"))
 
 
 def _without_empty(entries: Json) -> Json:

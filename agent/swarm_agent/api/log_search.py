@@ -31,6 +31,7 @@ from swarm_agent.node.cluster_node import ClusterNode
 from swarm_agent.store.view import Reader
 from swarm_agent.system.background import end
 from swarm_agent.system.engine import EngineGone, EngineHttp
+from swarm_client.rules.patterns import MOST_CONTEXT
 
 from .context import LocalContext
 from .message import Request, Stream
@@ -60,14 +61,18 @@ def read_query(request: Request, *also: str) -> LogQuery:
         since=_read_time(request, "since"),
         until=_read_time(request, "until"),
         grep=given.get("grep", ""),
+        context=_read_number(request, "context"),
         tail=None if given.get("tail", "all") == "all" else _read_number(request, "tail"),
         limit=_read_number(request, "limit"),
         requests=request.flag("requests"),
+        spans=request.flag("spans"),
     )
     if len(query.grep) > LONGEST_PATTERN:
         raise BadRequest(f"a pattern may have up to {LONGEST_PATTERN} characters")
     if query.limit > MOST_LIMIT:
         raise BadRequest(f"limit may be up to {MOST_LIMIT}")
+    if query.context > MOST_CONTEXT:
+        raise BadRequest(f"the context may have up to {MOST_CONTEXT} lines")
     return query
 
 
@@ -230,7 +235,8 @@ def _combine_sources(answers: list[HostAnswer], tasks: list[Task]) -> LogNotice:
     kept = {it.node_id: set(it.sources.kept) for it in answers if it.sources}
     services = {name for it in answers if it.sources for name in it.sources.services}
     unkept = [task.id for task in tasks if task.id not in kept.get(task.node_id, ())]
-    return LogNotice(NoticeKind.SOURCES, services=sorted(services), unkept=unkept)
+    spans = [span for it in answers if it.sources for span in it.sources.spans]
+    return LogNotice(NoticeKind.SOURCES, services=sorted(services), unkept=unkept, spans=spans)
 
 
 def _encode(notices: list[LogNotice]) -> bytes:

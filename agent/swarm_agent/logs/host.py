@@ -79,6 +79,12 @@ class HostLogs:
         if has_ended:
             await asyncio.wait([adoption], timeout=LINK_SECONDS)
 
+    def keep_health(self, task: Task, lines: Sequence[str]) -> None:
+        """Add the output of a failed health check to the end of a task's log. The engine has it in no log file."""
+        names = stack_in(task.service_labels), task.service_name, task.slot, task.id
+        change = self._change(lambda keeper: keeper.add_health(*names, lines, time.time_ns()))
+        spawn(self._running, change, "keep a health check's output")
+
     def order(self, orders: LogOrders) -> None:
         self._purges = orders.purges
         spawn(self._running, self._change(lambda keeper: keeper.purge(orders.purges)), "purge logs")
@@ -96,7 +102,7 @@ class HostLogs:
         def prepare(keeper: LogKeeper) -> tuple[Path, LogNotice]:
             if purge:
                 keeper.purge({query.stack: purge})
-            return keeper.find_stack(query.stack), keeper.list_sources(query.stack)
+            return keeper.find_stack(query.stack), keeper.list_sources(query)
 
         await self._change(LogKeeper.follow_rotations)
         try:

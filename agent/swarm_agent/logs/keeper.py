@@ -12,7 +12,7 @@ from typing import TypeVar
 
 import msgspec
 
-from swarm_agent.model.stack.logs import MOST_PURGES, KeptRequest, LogNotice, NoticeKind
+from swarm_agent.model.stack.logs import MOST_PURGES, KeptRequest, LogNotice, LogQuery, NoticeKind
 from swarm_agent.model.times import SECOND, rfc3339
 from swarm_agent.pki.files import sync_folder, write_vital
 
@@ -22,6 +22,7 @@ from .layout import REQUESTS, Gap, LiveLog
 from .links import EngineLinks
 from .records import OutputRecord
 from .segments import SegmentStore, note_gap
+from .task_logs import list_spans
 
 T = TypeVar("T")
 
@@ -69,6 +70,11 @@ class LogKeeper:
         if is_full:
             self._links.update(live)
 
+    def add_health(self, stack: str, service: str, slot: int, task: str, lines: Sequence[str], now: int) -> None:
+        records = [OutputRecord(f"[health check] {line}\n", "health", rfc3339(now)) for line in lines]
+        live = LiveLog(self._make_service(stack, service), slot, task)
+        self.segments.add_health(live, now, msgspec.json.Encoder().encode_lines(records))
+
     def note_lost_requests(self, stack: str, service: str, gap: Gap) -> None:
         note_gap(self._make_service(stack, service, REQUESTS), gap)
 
@@ -112,11 +118,13 @@ class LogKeeper:
         write_vital(self._purges_file, msgspec.json.encode(self._purged))
         self._has_unsaved_purges = False
 
-    def list_sources(self, stack: str) -> LogNotice:
-        services = _list_paths(self.find_stack(stack))
+    def list_sources(self, query: LogQuery) -> LogNotice:
+        services = _list_paths(self.find_stack(query.stack))
         lives = [live for service in services for live in layout.list_live_logs(service)]
         names = sorted({service.name.removesuffix(REQUESTS) for service in services})
-        return LogNotice(NoticeKind.SOURCES, services=names, kept=[it.task for it in lives if it.list_files()])
+        kept = [it.task for it in lives if it.list_files()]
+        spans = list_spans(self.find_stack(query.stack), query) if query.spans else []
+        return LogNotice(NoticeKind.SOURCES, services=names, kept=kept, spans=spans)
 
     def remove_all(self) -> None:
         shutil.rmtree(self.root, ignore_errors=True)

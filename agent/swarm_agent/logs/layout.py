@@ -3,6 +3,7 @@
     STACK/SERVICE/live/SLOT_TASK/engine                    a symbolic link to the engine's current file
     STACK/SERVICE/live/SLOT_TASK/INODE                     a hard link to a file that the engine still has
     STACK/SERVICE/FIRST_LAST_SLOT_TASK_INODE.json[.gz]     a segment: a file that the engine has released
+    STACK/SERVICE/FIRST_LAST_SLOT_TASK_0.json[.gz]         the output of the health check that ended the task
     STACK/SERVICE/FIRST_LAST_REASON.gap                    an empty file for lines that are lost
     STACK/SERVICE.requests/…                               the same for the router's requests
 
@@ -19,6 +20,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 LIVE, ENGINE, REQUESTS, COMPRESSED = "live", "engine", ".requests", ".gz"
+HEALTH = 0  # in place of an inode
 
 
 class GapReason(enum.StrEnum):

@@ -8,11 +8,11 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
-from itertools import compress, repeat
+from itertools import compress, count, repeat
 from operator import attrgetter
 
 from swarm_agent.model.stack.logs import LONGEST_LINE
-from swarm_client.rules.patterns import COLOURS
+from swarm_client.rules.patterns import COLOURS, SEPARATOR, ContextWindow
 
 from .records import PIECE, OutputRecord, decode_block
 
@@ -23,9 +23,10 @@ _text_of = attrgetter("log")
 class LineMatcher:
     """Returns each line as one record. `saw_damage`: something was no record."""
 
-    def __init__(self, pattern: re.Pattern[str]) -> None:
+    def __init__(self, pattern: re.Pattern[str], context: int = 0) -> None:
         self._pattern = pattern
-        self._literal = pattern.pattern.encode() if _PLAIN_TEXT.fullmatch(pattern.pattern) else b""
+        self._literal = pattern.pattern.encode() if _PLAIN_TEXT.fullmatch(pattern.pattern) and not context else b""
+        self._window = ContextWindow(context, _make_separator) if context else None
         self._unfinished: dict[str, OutputRecord] = {}  # by stream
         self.saw_damage = False
 
@@ -48,7 +49,10 @@ class LineMatcher:
         texts = map(str.rstrip, map(_text_of, lines), repeat("\r\n"))
         if may_have_colours:
             texts = map(COLOURS.sub, repeat(""), texts)
-        return list(compress(lines, map(self._pattern.search, texts)))
+        matches = map(self._pattern.search, texts)
+        if self._window is None:
+            return list(compress(lines, matches))
+        return self._window.select(lines, compress(count(), matches))
 
     def _join_pieces(self, records: list[OutputRecord]) -> Iterator[OutputRecord]:
         for record in records:
@@ -59,6 +63,10 @@ class LineMatcher:
                 yield line
             else:
                 self._unfinished[record.stream] = line
+
+
+def _make_separator(following: OutputRecord) -> OutputRecord:
+    return OutputRecord(SEPARATOR, "separator", following.time)
 
 
 def _may_have_piece(block: bytes) -> bool:

@@ -114,7 +114,7 @@ class LogSearch:
             yield from itertools.islice(self._read_lines(log, chosen), max(count - most, 0), None)
 
     def _read_lines(self, log: TaskLog, segments: Iterable[Segment]) -> Iterator[LogLine]:
-        matcher = LineMatcher(self._pattern)
+        matcher = LineMatcher(self._pattern, self._query.context)
         for segment in segments:
             for block in self._read_blocks(log, segment):
                 if records := matcher.match_block(block):

@@ -11,7 +11,7 @@ import time
 from pathlib import Path
 
 from . import layout
-from .layout import COMPRESSED, Gap, GapReason, LiveLog, Segment
+from .layout import COMPRESSED, HEALTH, Gap, GapReason, LiveLog, Segment
 from .records import read_time_span
 
 SMALL = 4096  # bytes; such a file takes one block of the disk, compressed or not
@@ -41,6 +41,13 @@ class SegmentStore:
             file.unlink()
         else:
             self._count(file.rename(live.service / Segment(*span, live.slot, live.task, status.st_ino).name))
+
+    def add_health(self, live: LiveLog, now: int, records: bytes) -> None:
+        """Keep the output of a task's failed health check, once."""
+        if not any(live.service.glob(f"*_{live.task}_{HEALTH}.json*")):
+            draft = self.root / "health.tmp"
+            draft.write_bytes(records)
+            self._count(draft.rename(live.service / Segment(now, now, live.slot, live.task, HEALTH).name))
 
     def _count(self, segment: Path) -> None:
         if segment.stat().st_size > SMALL and segment.suffix != COMPRESSED:

@@ -11,9 +11,10 @@ from functools import partial
 from pathlib import Path
 
 from swarm_agent.model.stack.logs import LogQuery
+from swarm_agent.model.times import rfc3339
 
 from . import layout
-from .layout import COMPRESSED, REQUESTS, Gap, Segment
+from .layout import COMPRESSED, HEALTH, REQUESTS, Gap, Segment
 from .records import BLOCK, LONGEST_RECORD, read_time_span
 
 
@@ -75,6 +76,8 @@ def find_task_logs(service: Path, query: LogQuery) -> tuple[list[TaskLog], list[
     once = {(segment.task, segment.inode, segment.first): segment for segment in segments}
     logs: dict[str, TaskLog] = {}
     for segment in sorted(once.values()):
+        if segment.inode == HEALTH and not query.tasks:  # a service's log has only what its tasks have printed
+            continue
         if _overlaps(segment, query) and (query.requests or query.selects_task(segment.slot, segment.task)):
             found = logs.setdefault(segment.task, TaskLog(service))
             found.segments.append(segment)
@@ -82,6 +85,18 @@ def find_task_logs(service: Path, query: LogQuery) -> tuple[list[TaskLog], list[
                 found.live[segment] = live[segment]
     gaps = [gap for gap in filter(None, map(layout.parse_gap, names)) if _overlaps(gap, query)]
     return list(logs.values()), sorted(gaps)
+
+
+def list_spans(stack: Path, query: LogQuery) -> list[tuple[str, str, str]]:
+    """Return the task and the times of each file that an engine has written."""
+    segments: set[Segment] = set()
+    for service in list_services(stack, query):
+        for segment, (descriptor, _) in _open_live_files(service, query):
+            os.close(descriptor)
+            segments.add(segment)
+        segments.update(filter(None, map(layout.parse_segment, layout.list_names(service))))
+    wanted = (it for it in sorted(segments) if _overlaps(it, query) and query.selects_task(it.slot, it.task))
+    return [(it.task, rfc3339(it.first), rfc3339(it.last)) for it in wanted if it.inode != HEALTH]
 
 
 def _open_live_files(service: Path, query: LogQuery) -> Iterator[tuple[Segment, tuple[int, int]]]:
@@ -92,6 +107,8 @@ def _open_live_files(service: Path, query: LogQuery) -> Iterator[tuple[Segment, 
                 status = os.fstat(descriptor)
                 if span := read_time_span(descriptor):
                     yield Segment(*span, live.slot, live.task, status.st_ino), (descriptor, status.st_size)
+                else:
+                    os.close(descriptor)
 
 
 def _overlaps(span: Segment | Gap, query: LogQuery) -> bool:

@@ -42,6 +42,7 @@ from swarm_agent.volumes.local_volumes import LocalVolumes
 from swarm_agent.volumes.store import HOME as VOLUMES_HOME
 from swarm_agent.worker import log_limit
 from swarm_agent.worker.engine_calls import Container
+from swarm_agent.worker.observe import describe_failed_probe
 from swarm_agent.worker.worker import Worker
 
 from .checks import standard
@@ -189,6 +190,8 @@ class Workload:
         if driver.type == log_limit.DRIVER and container.log_path and task.service_name:  # a stray has no name
             has_ended = not container.state.running
             await self.logs.keep(task, Path(container.log_path), driver.config or {}, has_ended=has_ended)
+        if task.service_name and (lines := describe_failed_probe(container)):
+            self.logs.keep_health(task, lines)
 
     def welcome(self, message: Welcome) -> None:
         self.worker.node(message.node)

@@ -24,9 +24,15 @@ class _Reply(msgspec.Struct, frozen=True, rename="pascal"):
     pass
 
 
+class HealthProbe(_Reply, frozen=True):
+    exit_code: int = 0  # -1 if it timed out or could not start
+    output: str = ""
+
+
 class Health(_Reply, frozen=True):
     status: str = ""
     failing_streak: int | None = None
+    log: list[HealthProbe] | None = None
 
 
 class Healthcheck(_Reply, frozen=True):

@@ -65,6 +65,7 @@ class ContainerView:
 
 _HEALTH = {state.name.lower(): state for state in HealthState}
 DEFAULT_RETRIES = 3  # the engine's number of failed probes that make a container unhealthy
+PROBE_LINES = 9  # of a failed probe; with its exit code, they are half of a task's last lines in `swarm explain`
 
 
 def view_of(container: Container) -> ContainerView:
@@ -99,6 +100,21 @@ def _health(container: Container) -> HealthState:
         if health.failing_streak < retries:
             return HealthState.UNKNOWN
     return _HEALTH.get(health.status, HealthState.NONE) if health else HealthState.NONE
+
+
+def describe_failed_probe(container: Container) -> list[str]:
+    """Return the last output and the exit code of the health check, if the container is about to be stopped for it."""
+    health = container.state.health
+    if (
+        health is None
+        or not health.log
+        or not container.state.running
+        or _health(container) is not HealthState.UNHEALTHY
+    ):
+        return []
+    probe = health.log[-1]
+    lines = list(filter(str.strip, probe.output.splitlines()))[-PROBE_LINES:]
+    return [*lines, f"exited with code {probe.exit_code}"] if probe.exit_code > 0 else lines
 
 
 def _exposed_tcp_ports(container: Container) -> frozenset[int]:

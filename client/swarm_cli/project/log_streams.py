@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import re
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime
 
 from swarm_client.api.answers import Json
@@ -33,8 +33,12 @@ class EngineLog:
     problem: str = ""
     is_read: bool = False  # by a thread, now
     is_over: bool = False
+    stamps: list[str] = field(default_factory=list)  # the times of the lines that log_drops.py has yet to check
 
-    def resume_after(self, stamp: str) -> None:
+    def resume_after(self, stamp: str, follow: bool = False) -> None:
+        if not follow:
+            self.stamps.clear()
+        self.stamps.append(stamp)
         seconds, rest = divmod(int(stamp[20:29]) + 1, SECOND)
         self.query |= {"tail": "all", "since": f"{int(datetime.fromisoformat(stamp).timestamp()) + seconds}.{rest:09}"}
 
@@ -48,7 +52,7 @@ class EngineLog:
                         raise _incomplete(line)
                     stamp = line[:30].decode() if _STAMP.match(line) else ""
                     if stamp:
-                        self.resume_after(stamp)
+                        self.resume_after(stamp, follow)
                     yield stamp, self.name, line[31 if stamp else 0 :].decode(errors="replace").rstrip("\r")
             self.problem, self.is_over = "", was_over
         except ClientError as error:

@@ -24,13 +24,15 @@ from swarm_cli.session import Session
 from swarm_client.api import caller
 from swarm_client.api.answers import Json
 from swarm_client.api.errors import ClientError
-from swarm_client.resources.logs import FAILED, LEVEL, UNREACHABLE, Search
+from swarm_client.resources.logs import CONTEXT_LEVEL, FAILED, LEVEL, SPANS_LEVEL, UNREACHABLE, Search
 from swarm_client.resources.patch import read
-from swarm_client.resources.volumes import read_feature_level
-from swarm_client.rules.patterns import COLOURS, compile_pattern
+from swarm_client.resources.volumes import read_feature_level, require_release
+from swarm_client.rules.patterns import COLOURS, MOST_CONTEXT, SEPARATOR, ContextWindow, compile_pattern
 from swarm_client.rules.typed_times import CLOCK_SKEW, EXAMPLES, format_timestamp, format_zoned_time, parse_time
 from swarm_client.rules.values import SECOND
+from swarm_client.rules.words import join_names
 
+from .log_drops import BEGINNING, END, describe_drops
 from .log_purge import purge_stack
 from .log_streams import EngineLog, Line
 from .stack import Stack
@@ -57,6 +59,9 @@ def add_commands(commands: Commands) -> None:
     parser.add_argument("--index", type=positive, help="only this replica")
     parser.add_argument("--task", type=_parse_task, metavar="ID", help="only this task, such as one run of a job")
     parser.add_argument("--grep", type=_parse_pattern, metavar="PATTERN", help="only lines that match, as in grep -P")
+    parser.add_argument(
+        "-C", "--around", type=_parse_context, default=0, metavar="LINES", help="also print LINES around each match"
+    )
     parser.add_argument("--requests", action="store_true", help="print failed and slow web requests instead")
     parser.add_argument("--purge", action="store_true", help="delete the stack's logs on all hosts")
     parser.add_argument("-y", "--yes", action="store_true", help="do not ask before --purge")
@@ -74,6 +79,12 @@ def _parse_task(text: str) -> str:
     if not re.fullmatch("[a-z0-9]+", text):
         raise argparse.ArgumentTypeError(f"{text!r} is not the id of a task; see `swarm explain SERVICE`")
     return text
+
+
+def _parse_context(text: str) -> int:
+    if not text.isdecimal() or int(text) > MOST_CONTEXT:
+        raise argparse.ArgumentTypeError(f"{text!r} is not a number of lines up to {MOST_CONTEXT}")
+    return int(text)
 
 
 def _parse_pattern(text: str) -> re.Pattern[str]:
@@ -97,6 +108,7 @@ class _Reader:
         self.logs: dict[str, EngineLog] = {}
         self._colours: dict[str, str] = {}
         self._width = 0
+        self._windows: dict[str, ContextWindow[Line]] = {}  # by task
         self._times = {"since": format_timestamp(options.since), "until": format_timestamp(options.until)}
 
     def find(self, services: list[Json], tail: str) -> None:
@@ -131,6 +143,7 @@ class _Reader:
             slot=options.index,
             **self._times,
             grep=options.grep.pattern if options.grep else None,
+            context=options.around or None,
             tail=options.tail,
             requests=options.requests,
         )
@@ -144,11 +157,18 @@ class _Reader:
         for line in heapq.merge(*streams, self._read_kept(search) if search else (), key=lambda line: line[0]):
             self.show(line)
             count += 1
+        if search and (names := sorted({log.name for log in unkept if log.stamps})):
+            self._output.aside(f"The log of {join_names(names)} ends with its container; only json-file logs are kept.")
         return count
 
     def _read_engine(self, log: EngineLog, *, follow: bool) -> Iterator[Line]:
-        pattern = self._options.grep
-        return (line for line in log.lines(follow) if pattern is None or pattern.search(COLOURS.sub("", line[2])))
+        pattern, size = self._options.grep, self._options.around
+        if pattern is None:
+            yield from log.lines(follow)
+            return
+        window = self._windows.setdefault(log.task["ID"], ContextWindow(size, lambda it: (it[0], it[1], SEPARATOR)))
+        for line in log.lines(follow):
+            yield from window.select([line], [0] if pattern.search(COLOURS.sub("", line[2])) else [])
 
     def _read_kept(self, search: Search) -> Iterator[Line]:
         last_times: dict[str, str] = {}
@@ -173,7 +193,7 @@ class _Reader:
         text = f"{stamp} {text}" if self._options.timestamps or self._options.requests else text
         self._output.log(prefix, "" if self._options.no_color else colour, text)
 
-    def follow(self) -> None:
+    def follow(self, finds_drops: bool) -> None:
         """Print new lines until Ctrl-C, or until the time of --until."""
         lines: queue.Queue[Line] = queue.Queue(1000)
         names = {name.replace(".", "-") for name in self._options.services}
@@ -183,25 +203,46 @@ class _Reader:
                 lines.put(line)
             log.is_read = False
 
-        while not 0 < self._options.until < time.time_ns():
+        watched = dict(self.logs)  # a log stays here after its task, until its reader has ended
+        is_behind = False
+        while is_behind or not 0 < self._options.until < time.time_ns():
             for log in (it for it in self.logs.values() if not it.is_read and not it.is_over):
                 self._output.warn(filter(None, [log.problem]))
                 log.is_read = True
                 threading.Thread(target=copy, args=(log,), daemon=True).start()
-            due = time.monotonic() + POLL
+            due, is_behind = time.monotonic() + POLL, False
             while (left := due - time.monotonic()) > 0:
                 with contextlib.suppress(queue.Empty):
                     self.show(lines.get(timeout=left))
+                    is_behind = True
             try:
                 listed = self._stack.listed(runs=True)
                 if not listed and self._stack.manager.uses_key:
                     caller.require_stack(self._stack.client, self._stack.name)
                 self.find([it for it in listed if not names or self._stack.short(it) in names], "all")
+                self._warn_of_drops(watched, finds_drops)
             except ClientError as error:
                 if caller.has_lost_access(error):
                     raise ClientError(error.reason) from None
                 self._output.warn([f"{error.reason}; trying again"])
                 time.sleep(10 * POLL)
+
+    def _warn_of_drops(self, watched: dict[str, EngineLog], finds_drops: bool) -> None:
+        for task_id in self.logs.keys() - watched.keys():
+            watched[task_id] = self.logs[task_id]
+            watched[task_id].stamps.append(BEGINNING)
+        gone = [task_id for task_id, log in watched.items() if task_id not in self.logs and not log.is_read]
+        for task_id in gone:
+            watched[task_id].stamps.append(END)
+        if finds_drops:
+            since, until = self._options.since / SECOND, self._times["until"]
+            self._output.warn(describe_drops(self._stack, watched.values(), since, until))
+        else:
+            for log in watched.values():
+                log.stamps.clear()
+        for task_id in gone:
+            del watched[task_id]
+            self._windows.pop(task_id, None)
 
 
 def logs(session: Session, options: argparse.Namespace, output: Output) -> None:
@@ -215,7 +256,10 @@ def logs(session: Session, options: argparse.Namespace, output: Output) -> None:
         since = format_zoned_time(datetime.fromtimestamp(options.since / SECOND).astimezone())
         output.warn([f'--since means {since}, which is in the future; name the day, as in "yesterday 23:00"'])
     stack = Stack(session)
-    is_kept = read_feature_level(stack.client) >= LEVEL
+    level = read_feature_level(stack.client)
+    is_kept = level >= LEVEL
+    if options.around:
+        require_release(stack.client, CONTEXT_LEVEL, "-C", "pipe the whole log into grep -C")
     if not is_kept and (options.purge or options.requests):
         flag = "--purge" if options.purge else "--requests"
         raise ClientError(f"{flag} needs release 0.8 on all hosts of {stack.manager}", remedy="run `swarm upgrade`")
@@ -248,7 +292,7 @@ def logs(session: Session, options: argparse.Namespace, output: Output) -> None:
     if errors:
         raise ClientError("\n".join(dict.fromkeys(errors)))
     if options.follow:
-        reader.follow()
+        reader.follow(finds_drops=level >= SPANS_LEVEL)
     elif not count and not reader.logs and (options.index or options.task) and not options.grep:
         subject = f"task {options.task}" if options.task else f"replica {options.index}"
         raise ClientError(f"no {subject} has a log", remedy="see `swarm ps --all`")
@@ -261,6 +305,8 @@ def _check_options(options: argparse.Namespace) -> None:
         raise ClientError(
             "--requests cannot be combined with --follow", remedy="leave out --follow, and add --since 5m"
         )
+    if options.around and options.grep is None:
+        raise ClientError("-C needs a pattern", remedy="add --grep PATTERN")
     if 0 < options.until < options.since:
         raise ClientError("--until is earlier than --since", remedy="for ages, write --since 3d --until 2d")
     choices = options.services, options.since, options.until, options.grep, options.index, options.task

@@ -3,16 +3,24 @@
 import asyncio
 import re
 import time
+from types import SimpleNamespace
 
+import msgspec
 import pytest
 from msgspec.structs import replace
 
 from swarm_agent.manager import log_purges
 from swarm_agent.model.objects import ContainerStatus, NodeStatus, Service, Task, TaskStatus
+from swarm_agent.model.service.depends_on import STACK
 from swarm_agent.model.stack.logs import KeptRequest
+from swarm_agent.model.times import rfc3339
+from swarm_agent.worker.engine_calls import Container
+from swarm_agent.worker.observe import describe_failed_probe
+from swarm_cli.project.log_drops import BEGINNING, END, describe_drops
+from swarm_cli.project.log_streams import EngineLog
 from swarm_client.api.client import Client
 from swarm_client.api.errors import ApiError
-from swarm_client.resources.logs import PATH
+from swarm_client.resources.logs import PATH, read_last_lines
 from tests.unit.api.kit import NODE_ID, make_node
 from tests.unit.logs.kit import Host
 
@@ -112,3 +120,48 @@ async def test_a_removed_host_is_a_gap_and_fails_nothing(shop, host):
     await shop.door.store.update(lambda tx: tx.create(task))
     assert re.search(r"host .*removed", await shop("logs --grep web"))
     await shop("logs --purge --yes")
+
+
+async def test_the_context_of_a_match_is_of_its_own_task_and_crosses_a_rotation(shop, host):
+    first, second = await host.run("ddd"), await host.run("eee", slot=2)
+    first.say("early", "before", "Traceback")
+    second.say("other")
+    first.rotate()
+    first.say("KeyError", "late")
+    assert (await shop("logs --grep Traceback -C 1 --no-log-prefix")).split() == ["before", "Traceback", "KeyError"]
+    assert "--grep" in await shop("logs -C 1", code=1)
+
+
+async def test_a_start_in_the_future_gets_a_warning(shop, host):
+    assert "in the future" in await shop("logs --since tomorrowT12:00")
+
+
+async def test_a_failed_health_check_ends_the_last_lines_of_its_task_until_a_purge(shop, host):
+    task = Task(id="aaa", slot=1, service_name="shop_web", service_labels={STACK: "shop"})
+    health = {"Status": "unhealthy", "FailingStreak": 3, "Log": [{"ExitCode": 7, "Output": "refused\n"}]}
+    container = msgspec.convert({"Id": "c", "State": {"Running": True, "Health": health}}, Container)
+    for _inspection in range(2):
+        host.logs.keep_health(task, describe_failed_probe(container))
+    found = await asyncio.to_thread(read_last_lines, Client(shop.door.path), "shop", ["aaa"], 20)
+    assert found.by_task["aaa"] == ["web of shop", "[health check] refused", "[health check] exited with code 7"]
+    assert "refused" not in await shop("logs")
+    await shop("logs --purge --yes")
+    assert await host.texts(tasks=("aaa",)) == []
+
+
+@pytest.mark.parametrize(
+    ("arrived", "printed"),
+    [("012345", ""), ("012", ""), ("45", ""), ("0145", "1234"), ("^45", "01234"), ("01$", "12345")],
+)
+async def test_the_warning_of_a_follower_has_the_command_for_the_skipped_lines(shop, host, arrived, printed):
+    container, start, stamps = await host.run("ddd"), time.time_ns(), {"^": BEGINNING, "$": END}
+    for number in range(6):
+        if number in (2, 4):
+            container.rotate()
+        container.say(number, at=start + number)
+        stamps[str(number)] = rfc3339(start + number)
+    log = EngineLog("", {"ID": "ddd"}, "web.1", {}, stamps=[stamps[it] for it in arrived])
+    stack = SimpleNamespace(client=Client(shop.door.path), name="shop")
+    warnings = await asyncio.to_thread(list, describe_drops(stack, [log], 0, "0"))
+    outputs = [await shop(re.search("`swarm (.*)`", it)[1] + " --no-log-prefix") for it in warnings]
+    assert "".join(outputs).split() == list(printed) and log.stamps == [stamps[arrived[-1]]]

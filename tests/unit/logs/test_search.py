@@ -4,6 +4,7 @@ import asyncio
 import gzip
 import json
 import re
+import subprocess
 import time
 
 import pytest
@@ -171,3 +172,15 @@ async def test_a_pattern_ignores_colours(host):
     line = "\x1b[38;5;3mERROR\x1b[0m: mail failed"
     (await host.run("a")).say(line)
     assert await host.texts(grep="ERROR: mail") == await host.texts(grep="^ERROR") == [line]
+
+
+@settings(max_examples=60, deadline=None)
+@given(st.lists(st.sampled_from(["hit", "a", "b", "c", "d"]), max_size=40), st.integers(1, 7), st.integers(1, 4))
+def test_the_context_is_that_of_grep(words, per_block, context):
+    lines = [f"{word} {number}\n" for number, word in enumerate(words)]
+    matcher, records = LineMatcher(re.compile("hit"), context), list(map(record, lines))
+    blocks = [b"".join(records[start : start + per_block])[:-1] for start in range(0, len(records), per_block)]
+    grep = subprocess.run(
+        ["grep", f"-C{context}", "hit"], input="".join(lines), capture_output=True, text=True, check=False
+    )
+    assert [line.log.strip() for block in blocks for line in matcher.match_block(block)] == grep.stdout.splitlines()

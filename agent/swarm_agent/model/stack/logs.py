@@ -34,9 +34,11 @@ class LogQuery(Object, frozen=True):
     since: int = 0  # nanoseconds since 1970
     until: int = 0
     grep: str = ""  # a regular expression in Python's syntax
+    context: int = 0  # lines of the same task around each match
     tail: int | None = None  # the last lines of each task
     limit: int = 0  # the newest lines of each host
     requests: bool = False  # the routers' failed and slow requests, in place of the tasks' output
+    spans: bool = False  # the notice `sources` lists the files that have lines since `since`
 
     def selects_task(self, slot: int, task_id: str) -> bool:
         return self.slot in (0, slot) and task_id.startswith(self.tasks or "")
@@ -49,7 +51,7 @@ class LogLine(Object, frozen=True):
     service: str = always(str)
     slot: int = always(int)  # 0 in a global service
     task: str = always(str)  # "" for a request that reached no task
-    stream: str = always(str)  # stdout, stderr or request
+    stream: str = always(str)  # stdout, stderr, request, health or separator
     text: str = always(str)
     host: str = ""  # the manager adds it
 
@@ -70,6 +72,7 @@ class LogNotice(Object, frozen=True):
     services: list[str] = []  # all of the stack that have kept logs
     kept: list[str] = []  # from a host: the tasks with a container whose log it keeps
     unkept: list[str] = []  # from a manager: the tasks whose log no answering host keeps, as with another driver
+    spans: list[tuple[str, str, str]] = []  # of each file: its task, and the times of its first and last line
 
 
 class KeptRequest(Object, frozen=True):

@@ -13,6 +13,7 @@ from ..api.errors import ClientError
 
 PATH = "/swarm-agent/v1/logs"
 LEVEL = 6
+CONTEXT_LEVEL = SPANS_LEVEL = 7
 GAP, UNREACHABLE, FAILED = "gap", "unreachable", "failed"
 
 
@@ -39,6 +40,7 @@ class Search:
     """A search that has begun. `query` has the fields of the agent's LogQuery. Raises ClientError, also later.
 
     `services` are all of the stack that have kept logs. `unkept` are the ids of tasks whose log no host keeps.
+    `spans` has each file's task, first time and last time, if the query asks for that.
     `notices` grows while the lines are read."""
 
     def __init__(self, client: Client, stack: str, **query: object) -> None:
@@ -46,6 +48,7 @@ class Search:
         sources = next(self._entries)
         self.services: list[str] = sources.get("Services", [])
         self.unkept: list[str] = sources.get("Unkept", [])
+        self.spans: list[list[str]] = sources.get("Spans", [])
         self.notices: list[Notice] = []
 
     def read_lines(self) -> Iterator[LogLine]:

@@ -6,7 +6,7 @@ import sys
 from collections.abc import Iterator
 from pathlib import Path
 
-from swarm_client.compose.keys import FILE, SERVICE
+from swarm_client.compose.keys import FILE, JOB, SERVICE
 from swarm_client.compose.shapes import Fields, Items, Key, KeySupport, Names, Shape
 
 PAGE = Path(__file__).resolve().parent / "reference" / "compose-keys.md"
@@ -36,6 +36,8 @@ def keys(shape: Shape, prefix: str = "", in_stacks: bool = True) -> Iterator[tup
     while isinstance(shape, (Items, Names)):
         shape = shape.item
     for name, key in shape.keys.items() if isinstance(shape, Fields) else ():
+        if shape is JOB and key is SERVICE.keys.get(name):
+            continue
         yield prefix + name, key, in_stacks and key.in_stacks
         if key.support is KeySupport.USED and not (isinstance(key.shape, Names) and key.shape.item is SERVICE):
             yield from keys(key.shape, f"{prefix}{name}.", in_stacks and key.in_stacks)

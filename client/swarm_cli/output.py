@@ -88,7 +88,9 @@ class Output:
 
     def json(self, value: object) -> None:
         """Print a value for programs."""
-        print(json.dumps(value, indent=2), file=self._for_json, flush=True)
+        text = json.dumps(value, indent=2, ensure_ascii=self._for_json.encoding.lower() != "utf-8")
+        escaped = re.sub("[\x7f-\x9f\ud800-\udfff]", lambda it: f"\\u{ord(it[0]):04x}", text)  # controls and bad bytes
+        print(escaped, file=self._for_json, flush=True)
 
     def confirm(self, question: str, given: bool) -> None:
         """Raise ClientError unless the user agrees, or has done so with --yes."""

@@ -309,7 +309,7 @@ def _schedule_facts(service: Service, now: int) -> list[str]:
     last = service.job_status.last_execution if service.job_status is not None else ""
     return [
         f"schedule {service.spec.labels[CRON]!r} ({plan.zone}): "
-        f"next run {rfc3339(following) if following else 'never'}, last run {last or 'none yet'}"
+        f"next run {rfc3339(following) if following else 'on demand'}, last run {last or 'none yet'}"
     ]
 
 

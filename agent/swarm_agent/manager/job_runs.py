@@ -25,6 +25,7 @@ from swarm_agent.store.view import Reader
 
 from .control import levels
 from .control.lookup import find
+from .control.services import require_manual_runs
 from .ends.records import find_open_run, name_host, read_own_records, read_records
 from .ends.words import advise, describe_end
 from .orchestrator.defaults import restart_policy
@@ -43,6 +44,7 @@ def find_job(view: Reader, term: str) -> Service:
 def start_run(tx: Tx, term: str, *, replaces: bool) -> int:
     """Start the next run and return its number. Spec and schedule stay. Raises Conflict, and as `find_job` does."""
     job = find_job(tx, term)
+    require_manual_runs(job.spec)
     if not replaces and (active := find_open_run(tx, job)) is not None:
         raise Conflict(f"run {active} of {job.spec.name} has not ended")
     number = iteration_of(job) + 1

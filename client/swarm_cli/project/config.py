@@ -53,6 +53,9 @@ def config(session: Session, options: argparse.Namespace, output: Output) -> Non
     document["services"] = {name: _without_empty(node.to_plain()) for name, node in services.items()}
     for arguments in (it.get("build", {}).get("args") or {} for it in document["services"].values()):
         arguments.update({key: project.request.variables.get(key) for key, text in arguments.items() if text is None})
+    for name in (it for it in services if it in project.triggers):
+        job = {**document["services"].pop(name), "deploy": None, "triggers": project.triggers[name].to_plain()}
+        document.setdefault("jobs", {})[name] = _without_empty(job)
     for entry in (it for kind in KINDS[1:] for it in (document.get(kind) or {}).values() if it):
         if isinstance(entry.get("external"), str):  # the old form, which has the name inside
             entry.update(name=entry["external"], external=True)

@@ -10,6 +10,7 @@ import pytest
 from swarm_agent.manager.orchestrator.jobs import what_is_due
 from swarm_agent.model.objects import Service, Version
 from swarm_agent.model.service.cron import Schedule
+from swarm_agent.model.service.extensions import schedule
 from swarm_agent.model.specs import GlobalJob, ReplicatedJob, ServiceMode
 from swarm_agent.model.states import TaskState as S
 from swarm_agent.model.times import SECOND, parse_rfc3339, rfc3339
@@ -173,3 +174,32 @@ def test_a_scheduled_job_runs_in_an_idle_cluster() -> None:
             assert found.job_status.job_iteration.index >= 1
 
     run(main())
+
+
+@pytest.mark.parametrize("missed", ["run", "skip"])
+def test_a_queue_starts_one_run_when_the_active_one_has_ended(missed: str) -> None:
+    async def main() -> None:
+        async with world() as w:
+            queued, manual = await job(w, "exits:720", overlap="queue", missed=missed), await job(w, cron="@manual")
+            await asyncio.sleep(15 * 60)  # the run of 15:10 ends at 15:22
+            assert w.service(queued).released == 1
+            await asyncio.sleep(60)
+            assert w.service(queued).released == 2 and w.service(queued).scheduled_to[11:16] == "15:20"
+            assert not w.tasks(manual)
+
+    run(main())
+
+
+@pytest.mark.parametrize(
+    ("cron", "night", "times"),
+    [
+        ("30 2 * * *", "2026-03-29", ["01:00"]),
+        ("30 2 * * *", "2026-10-25", ["00:30"]),
+        ("30 */2 * * *", "2026-03-29", []),
+        ("30 */2 * * *", "2026-10-25", ["00:30", "01:30"]),
+    ],
+)
+def test_a_job_of_compose_meets_daylight_saving_as_in_docker(cron: str, night: str, times: list[str]) -> None:
+    plan = schedule({"swarm.job.cron": f"CRON_TZ=Europe/Berlin {cron}", "swarm.job.compose": "true"})
+    midnight = parse_rfc3339(f"{night}T00:00:00Z")
+    assert plan and [rfc3339(at)[11:16] for at in plan.iterate_between(midnight, midnight + 120 * MINUTE)] == times

@@ -33,7 +33,7 @@ from swarm_agent.store.view import Reader
 
 from . import levels
 from .lookup import find
-from .services import create_service
+from .services import create_service, require_manual_runs
 
 _IDENTITY = re.compile(r"\{\{\s*\.(Service\.Name|Task\.Slot)\s*\}\}")
 
@@ -42,6 +42,7 @@ def create(tx: Tx, request: RunRequest, rng: random.Random) -> tuple[Service, li
     """The job, and what the user must know. Raises ClusterError."""
     levels.require(tx, V0_6, "a run")
     service = find(tx, Service, request.service)
+    require_manual_runs(service.spec)
     name, template = service.spec.name, _template(service, request)
     managed = _managed(tx, service, template)
     labels = {

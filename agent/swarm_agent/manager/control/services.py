@@ -32,11 +32,12 @@ from swarm_agent.model.objects import (
 )
 from swarm_agent.model.routing.answer_checks import begin_check
 from swarm_agent.model.service import tmpfs
-from swarm_agent.model.service.extensions import CRON, bound_ports, publish_addresses
+from swarm_agent.model.service.extensions import CRON, allows_manual_runs, bound_ports, publish_addresses
 from swarm_agent.model.specs import NetworkAttachmentConfig, ServiceSpec
 from swarm_agent.model.volume.project_folders import content_mounts
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
+from swarm_client.rules.job_labels import MANUAL, ON_DEMAND_LEVEL, keep_waiting
 
 from . import backup_plans, capacity, labels, levels, routes, service_spec, volume_rules
 from .dependencies import check_dependencies
@@ -109,6 +110,7 @@ def update_service(
     spec = _resolve_networks(tx, spec)
     service = find(tx, Service, term)
     spec = volume_rules.with_default(tx, normalize_service(spec, rng), service.spec)
+    spec = _keep_job_waiting(tx, spec, service.spec)
     limits.check_spec(spec, service.spec)
     labels.check_service_names(tx, spec)
     auth = registry_auth or _kept_auth(service, registry_auth_from)
@@ -127,7 +129,10 @@ def update_service(
         raise Unimplemented("renaming services is not supported")
     if rollback == "previous":
         changed = _rolled_back(service, tx.now)
+        changed = replace(changed, spec=_keep_job_waiting(tx, changed.spec, service.spec))
     else:
+        if _is_forced(spec, service.spec):
+            require_manual_runs(spec)
         changed = with_new_spec(service, spec, tx.now)
     check_dependencies(tx, changed.spec, service.spec)
     routes.check_service(tx, changed.spec, service, shares_routes=shares_routes)
@@ -208,6 +213,23 @@ def _rolled_back(service: Service, now: str) -> Service:
     )
 
 
+def _is_forced(spec: ServiceSpec, stored: ServiceSpec) -> bool:
+    return spec.task_template.force_update != stored.task_template.force_update
+
+
+def _keep_job_waiting(tx: Tx, spec: ServiceSpec, stored: ServiceSpec) -> ServiceSpec:
+    """Only a forced update turns a scheduled job into one that runs at once."""
+    if not mode_of(spec).is_job or _is_forced(spec, stored) or levels.current(tx) < ON_DEMAND_LEVEL:
+        return spec
+    return replace(spec, labels=keep_waiting(stored.labels, spec.labels))
+
+
+def require_manual_runs(spec: ServiceSpec) -> None:
+    """Raise BadRequest for a job that only its schedule may start."""
+    if not allows_manual_runs(spec.labels):
+        raise BadRequest(f"job {spec.name} cannot be started by hand, because triggers.manual ({MANUAL}) is false")
+
+
 def next_run(old: Service, new: Service, now: str) -> Service:
     """Start a job's next iteration after an update. A scheduled job runs at once only if the update is forced.
     Otherwise the change applies at the next scheduled run, and a new schedule counts from now."""
@@ -217,7 +239,7 @@ def next_run(old: Service, new: Service, now: str) -> Service:
     scheduled = CRON in new.spec.labels
     if scheduled and old.spec.labels.get(CRON) != new.spec.labels[CRON]:
         new = replace(new, scheduled_to=now)
-    if scheduled and old.spec.task_template.force_update == new.spec.task_template.force_update:
+    if scheduled and not _is_forced(new.spec, old.spec):
         return new
     job = JobStatus(job_iteration=Version(index=iteration + 1), last_execution=now)
     return replace(new, job_status=job, released=iteration + 1 if scheduled else -1)

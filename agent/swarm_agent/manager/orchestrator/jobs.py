@@ -10,7 +10,8 @@ A job with the label `swarm.job.cron` runs on that schedule (moby #23880). Each 
 iteration. Two labels decide the edge cases:
 
     swarm.job.missed   a time passed while there was no leader: `run` the last one late (the default), or `skip` it
-    swarm.job.overlap  the previous run is still active: `skip` this time (the default), or `replace` the old run
+    swarm.job.overlap  the previous run is still active: `skip` this time (the default), `replace` the old run, or
+                       `queue` one run until the old one has ended
 
 `Service.scheduled_to` records how far the schedule was processed, so a new leader finds the missed runs. A service
 update takes effect with the next run; a forced update runs at once. Each run's result is recorded, and so is each due
@@ -135,6 +136,15 @@ def what_is_due(
     return at, not is_missed and not overlaps
 
 
+def _list_queued(plan: ServicePlan, cron: Schedule, since: int, busy: bool) -> list[int]:
+    """Return the due times that came during the last run, if the job has a queue."""
+    if plan.service.spec.labels.get(OVERLAP) != "queue":
+        return []
+    ends = [parse_rfc3339(it.status.timestamp or it.updated_at) for it in plan.tasks.values()]
+    busy_until = plan.now if busy else min(max(ends, default=0), plan.now)
+    return list(itertools.islice(cron.iterate_between(since, busy_until), MAX_MISSES))
+
+
 def _follow_schedule(plan: ServicePlan) -> bool:
     """Start the run that is due, if any. Returns True if tasks of the current iteration may be created. That is always
     True for a job without a schedule."""
@@ -146,8 +156,12 @@ def _follow_schedule(plan: ServicePlan) -> bool:
     busy = service.released == present and any(_is_under_way(task) for task in plan.tasks.values())
     followed_to = parse_rfc3339(service.scheduled_to or service.created_at)
     due = what_is_due(cron, service.spec.labels, since=followed_to, now=plan.now, busy=busy)
-    if due is not None:
-        at, starts = due
+    queued = _list_queued(plan, cron, followed_to, busy) if due is not None else []
+    if len(queued) > 1:  # only the last one waits
+        record_misses(plan, queued[:-1], EndCause.OVERLAP)
+        plan.change_service(scheduled_to=rfc3339(followed_to := queued[-2]))
+    if due is not None and not (queued and busy):
+        at, starts = due[0], due[1] or bool(queued)
         plan.change_service(scheduled_to=rfc3339(at))
         is_overlap = busy and not starts and plan.now - at <= ON_TIME
         unseen = cron.iterate_between(followed_to, at - 1 if starts or is_overlap else at)

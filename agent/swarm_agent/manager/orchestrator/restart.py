@@ -40,7 +40,7 @@ from swarm_agent.manager.predicates import (
 from swarm_agent.model.host.reboots import is_rebooting
 from swarm_agent.model.objects import Service, Task
 from swarm_agent.model.service.ends import EndCause
-from swarm_agent.model.service.extensions import follows_compose
+from swarm_agent.model.service.extensions import follows_compose, is_compose_job
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import rfc3339
 
@@ -202,13 +202,19 @@ def _evict(plan: ServicePlan, task: Task, tasks: Sequence[Task], cause: Cause) -
 
 def _may_move(plan: ServicePlan, task: Task, tasks: Sequence[Task], cause: Cause) -> bool:
     """Compose's `restart` is about programs that end. A drain is the cluster's doing, so it needs no permission."""
-    return (cause is Cause.DRAIN and follows_compose(plan.service.spec.labels)) or should_restart(task, tasks)
+    is_free = cause is Cause.DRAIN and follows_compose(plan.service.spec.labels) and not _would_run_twice(plan, task)
+    return is_free or should_restart(task, tasks)
+
+
+def _would_run_twice(plan: ServicePlan, task: Task) -> bool:
+    """Compose never repeats a job's run that was cut short."""
+    return is_compose_job(plan.service.spec.labels) and task.status.state.rank >= TaskState.STARTING.rank
 
 
 def _follow_volume(plan: ServicePlan, task: Task, tasks: Sequence[Task]) -> None:
     """Stop a task for the sake of its volume. The task did not fail, so no restart policy prevents its replacement."""
     plan.desire(task, TaskState.SHUTDOWN, EndCause.VOLUME)
-    if not _is_covered(plan, task, tasks):
+    if not _is_covered(plan, task, tasks) and not _would_run_twice(plan, task):
         plan.create_after(task, Cause.VOLUME, desired_state=TaskState.READY, update=task.update)
 
 

@@ -6,6 +6,9 @@ do not begin with `*`), a day that satisfies either of them counts.
 The zone is UTC, unless the expression begins with one: `CRON_TZ=Europe/Berlin 30 2 * * *`. A time that daylight saving
 skips is due as if the clocks had not changed yet, and a time that it repeats is due the first time. A schedule for all
 24 hours means an interval, so it also runs through the repeated hour.
+
+Compose's jobs follow Vixie cron there, as in Docker Engine (moby's daemon/internal/jobs/cron.go). A minute or an hour
+that begins with `*` just follows the clock. Any other schedule makes up for a skipped time right after the change.
 """
 
 from __future__ import annotations
@@ -92,6 +95,8 @@ class Schedule:
     weekdays: frozenset[int]
     either_day: bool
     zone: datetime.tzinfo = datetime.UTC
+    has_wildcard: bool = False
+    follows_vixie: bool = False
 
     @classmethod
     def parse(cls, text: str) -> Schedule:
@@ -106,7 +111,8 @@ class Schedule:
             )
         minutes, hours, days, months, weekdays = map(_Field.parse, _FIELDS, words)
         either = not words[2].startswith("*") and not words[4].startswith("*")
-        found = cls(minutes, hours, days, months, frozenset(day % 7 for day in weekdays), either, zone)
+        wildcard = words[0].startswith("*") or words[1].startswith("*")
+        found = cls(minutes, hours, days, months, frozenset(day % 7 for day in weekdays), either, zone, wildcard)
         # A search of nine years from 1970 covers every day of the year and every weekday.
         if found.next_after(0) is None:
             raise ValueError(f"{text!r} never matches: no such day in any of these months")
@@ -125,7 +131,7 @@ class Schedule:
         return self._due(start, end, backward=False)
 
     def _due(self, start: int, end: int, *, backward: bool) -> Iterator[int]:
-        days = range(start - start % _DAY, end + 1, _DAY)
+        days = range(start - start % _DAY, end + 1, _DAY) if self.minutes else range(0)
         for day in reversed(days) if backward else days:
             local_days = (day,) if self.zone is datetime.UTC else (day - _DAY, day, day + _DAY)
             first, last = max(day, start + 1), min(day + _DAY - 1, end)
@@ -140,10 +146,19 @@ class Schedule:
         offset = self._read_offset(local_day)
         if offset == self._read_offset(local_day + _DAY, fold=1):  # the clocks do not change
             return [at - offset for at in on_clock]
+        if self.follows_vixie:
+            return [due for at in on_clock for due in self._resolve_as_vixie(at)]
         times = [at - self._read_offset(at) for at in on_clock]
         if len(self.hours) == 24:
             times += [at - min(self._read_offset(at), self._read_offset(at, fold=1)) for at in on_clock]
         return times
+
+    def _resolve_as_vixie(self, on_clock: int) -> list[int]:
+        while self._read_offset(on_clock) < self._read_offset(on_clock, fold=1):  # the clocks skip this minute
+            if self.has_wildcard:
+                return []
+            on_clock += _MINUTE
+        return [on_clock - self._read_offset(on_clock, fold) for fold in ((0, 1) if self.has_wildcard else (0,))]
 
     def _read_offset(self, on_clock: int, fold: int = 0) -> int:
         """Return how far the zone is ahead of UTC. Within a change, `fold` 0 gives the old offset and 1 the new one."""
@@ -155,3 +170,6 @@ class Schedule:
         date = datetime.datetime.fromtimestamp(day // SECOND, datetime.UTC)
         in_month, in_week = date.day in self.days, date.isoweekday() % 7 in self.weekdays
         return date.month in self.months and ((in_month or in_week) if self.either_day else (in_month and in_week))
+
+
+NEVER = Schedule(frozenset(), frozenset(), frozenset(), frozenset(), frozenset(), either_day=False)

@@ -13,6 +13,7 @@ the end of this file. They fall back to defaults for malformed values, so that n
 
 from __future__ import annotations
 
+import dataclasses
 import ipaddress
 import re
 from collections.abc import Callable, Mapping
@@ -23,9 +24,10 @@ from swarm_agent.model import limits
 from swarm_agent.model.base import Object, always
 from swarm_agent.model.specs import EndpointSpec, PortConfig
 from swarm_agent.model.times import SECOND
+from swarm_client.rules import job_labels
 
 from . import depends_on
-from .cron import Schedule
+from .cron import NEVER, Schedule
 
 T = TypeVar("T")
 
@@ -41,9 +43,9 @@ DEPENDS_ON = "swarm.task.depends_on"
 COMPOSE = "swarm.task.compose"
 LINKS = "swarm.task.links"
 START_WITHIN = "swarm.task.start_within"
-CRON = "swarm.job.cron"
-MISSED = "swarm.job.missed"
-OVERLAP = "swarm.job.overlap"
+CRON = job_labels.CRON
+MISSED = job_labels.MISSED
+OVERLAP = job_labels.OVERLAP
 PLACE_WITHIN = "swarm.update.place_within"
 MAX_DOWN = "swarm.update.max_down"
 ANSWER_CHECK = "swarm.update.check"
@@ -140,6 +142,11 @@ def read_duration(text: str) -> int:
     if not parts or "".join(part[0] for part in parts) != word:
         raise ValueError(f"{text!r} is not a duration; write e.g. 90s, 10m, 1h30m, or off")
     return _bounded(sum(_bounded(float(part[1]) * _UNITS[part[2]]) for part in parts))
+
+
+@lru_cache(maxsize=1024)
+def _read_schedule(text: str) -> Schedule:
+    return NEVER if text == job_labels.ON_DEMAND else Schedule.parse(text)
 
 
 def _bounded(number: float) -> int:
@@ -264,9 +271,11 @@ READERS: dict[str, Callable[[str], Any]] = {
     COMPOSE: read_bool,
     LINKS: read_links,
     START_WITHIN: read_duration,
-    CRON: lru_cache(maxsize=1024)(Schedule.parse),
+    CRON: _read_schedule,
+    job_labels.MANUAL: read_bool,
+    job_labels.COMPOSE_JOB: read_bool,
     MISSED: _one_of("run", "skip"),
-    OVERLAP: _one_of("skip", "replace"),
+    OVERLAP: _one_of("skip", "replace", "queue"),
     PLACE_WITHIN: read_duration,
     MAX_DOWN: read_count,
     ANSWER_CHECK: read_answer_check,
@@ -404,4 +413,14 @@ def may_rebalance(labels: Mapping[str, str]) -> bool:
 
 def schedule(labels: Mapping[str, str]) -> Schedule | None:
     """The job's schedule, or None for a job that runs as soon as it is declared."""
-    return _read(labels, CRON, None)
+    found: Schedule | None = _read(labels, CRON, None)
+    return dataclasses.replace(found, follows_vixie=True) if found and is_compose_job(labels) else found
+
+
+def is_compose_job(labels: Mapping[str, str]) -> bool:
+    """Whether the job runs only when Docker Engine would run an entry of Compose's `jobs`."""
+    return _read(labels, job_labels.COMPOSE_JOB, False)
+
+
+def allows_manual_runs(labels: Mapping[str, str]) -> bool:
+    return _read(labels, job_labels.MANUAL, True)

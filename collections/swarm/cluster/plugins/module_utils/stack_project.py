@@ -63,6 +63,8 @@ _REPEATS = {
     changes.Repeat.PAUSED: "resumed the paused update",
     changes.Repeat.FAILED: "repeated the failed run",
     changes.Repeat.STOPPED: "started the stopped tasks",
+    changes.Repeat.AWAITED: "started a run",
+    changes.Repeat.SMOKE_TEST: "repeated the run",
     changes.Repeat.NEW_DATA: "repeated the run",
 }
 

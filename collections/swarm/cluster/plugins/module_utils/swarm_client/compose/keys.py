@@ -331,6 +331,29 @@ SERVICE = Fields(
     strict=True,
 )
 
+_SCHEDULE = _make_fields(
+    cron=Key(TEXT, "becomes the label `swarm.job.cron`"),
+    timezone=TEXT,
+    concurrency=_make_choice("forbid", "queue"),
+    missed_fires=Key(_make_choice("one", "skip"), "applies to the time in which the cluster has no leader"),
+)
+_SCHEDULES = Items(
+    Fields(_SCHEDULE, short.make_key_expander("cron")), identity=lambda item: item.get("cron"), short=short.to_list
+)
+_ONLY_OF_SERVICES = (
+    *("attach", "container_name", "deploy", "develop", "extends", "external_links", "links", "post_start"),
+    *("pre_start", "pre_stop", "provider", "restart", "scale"),
+)
+_NOT_OF_JOBS = _mark_refused(ANYTHING, "Compose allows this key only under `services`")
+JOB = Fields(
+    {
+        **SERVICE.keys,
+        **dict.fromkeys(_ONLY_OF_SERVICES, _NOT_OF_JOBS),
+        "triggers": Key(_make_group(manual=FLAG, schedule=_SCHEDULES)),
+    },
+    strict=True,
+)
+
 _EXTERNAL = Key(Scalar(short.parse_external, may_be_mapping=True), "must exist in the cluster")
 _SUBNET = _make_group(
     subnet=TEXT,
@@ -376,6 +399,9 @@ FILE = Fields(
         name=Key(TEXT, "the stack's name"),
         include=Key(Items(_INCLUDE), "local files only"),
         services=Key(Names(SERVICE), "a dot in a name becomes a hyphen; the name in the file stays an alias"),
+        jobs=_mark_compose_only(
+            Names(JOB), "have the keys of services; see [Compose's jobs](services.md#composes-jobs)"
+        ),
         networks=Key(Names(_NETWORK), "become overlay networks"),
         volumes=Key(Names(_VOLUME), "are created on the host of the task that mounts them"),
         secrets=Key(Names(_SECRET), _NEW_NAME),

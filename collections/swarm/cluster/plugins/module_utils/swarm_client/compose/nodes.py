@@ -11,6 +11,7 @@ from ..deploy.desired import Blank
 
 RESET, OVERRIDE = "!reset", "!override"
 MOST_ERRORS = 20
+WORKLOADS = ("services", "jobs")  # the top-level keys whose entries run containers
 
 
 class ComposeError(ValueError):
@@ -165,6 +166,11 @@ class Findings:
         more = [f"and {len(errors) - MOST_ERRORS} more errors"] if len(errors) > MOST_ERRORS else []
         if errors:
             raise ComposeError("\n".join([*errors[:MOST_ERRORS], *more]))
+
+
+def list_workloads(document: Node) -> list[tuple[str, Node]]:
+    """Return the services and the jobs of a file."""
+    return [entry for kind in WORKLOADS for entry in document[kind].items()]
 
 
 def suggest_word(word: str, known: Iterable[str]) -> str:

@@ -14,9 +14,10 @@ from dataclasses import dataclass, field, replace
 from . import stored
 from . import variables as env
 from .env_files import EnvFiles, EnvOrigins
+from .jobs import fold_jobs
 from .keys import FILE, SERVICE
 from .merging import drop_overridden_ports, merge_nodes, resolve_tags
-from .nodes import Findings, Node, suggest_word
+from .nodes import WORKLOADS, Findings, Node, list_workloads, suggest_word
 from .request import Request, Source
 from .shapes import Checker
 from .stand_ins import StandIn, write_stand_ins
@@ -45,6 +46,7 @@ class Project:
     replaced_env_files: Mapping[str, dict[str, str]] = field(default_factory=dict)  # missing, but imported
     env_origins: Mapping[str, EnvOrigins] = field(default_factory=dict)  # by service
     stand_ins: Mapping[str, StandIn] = field(default_factory=dict)  # by absolute path
+    triggers: Mapping[str, Node] = field(default_factory=dict)  # of the services that the files have under `jobs`
 
     def read_sent_file(self, path: Node) -> bytes:
         """Return what tasks get for the file that a value names. Raises ComposeError."""
@@ -73,6 +75,8 @@ def _load_unmasked_project(request: Request, findings: Findings, name_variable: 
     local_variables = request.local_variables if request.stored else None
     checker = Checker(request.folder, request.variables, findings, request.stack_file, local_variables)
     document = loader.merge_documents(parsed, checker, ())
+    triggers = {key: job["triggers"] for key, job in document["jobs"].items()}
+    document = fold_jobs(document, findings)
     findings.stop_if_refused()
     _warn_of_unknown_profiles(document["services"], request.profiles, findings)
     services, inactive = {}, []
@@ -101,14 +105,14 @@ def _load_unmasked_project(request: Request, findings: Findings, name_variable: 
     project = Project(
         name, document, inactive, request, findings, compose_files, env_files, blanks, replaced, notes, files.replaced
     )
-    return replace(project, env_origins=files.origins, stand_ins=stand_ins)
+    return replace(project, env_origins=files.origins, stand_ins=stand_ins, triggers=triggers)
 
 
 def read_outline(request: Request) -> tuple[str, list[str]]:
     """Return the project's name and the services in its own files, without a check of the rest."""
     loader = _Loader(request, Findings())
     parsed = [document for source in request.sources for document in loader.parse_source(source)]
-    services = [name for document in parsed for name, _node in document["services"].items()]
+    services = [name for document in parsed for name, _node in list_workloads(document)]
     return request.name or _choose_name(parsed, request), list(dict.fromkeys(services))
 
 
@@ -254,10 +258,12 @@ class _Loader:
         there = replace(checker, folder=folder, variables=variables, local_variables=local)
         parsed = [document for path in paths for document in self.parse_source(path)]
         found = self.merge_documents(parsed, there, (*including, paths[0].value))
-        services = {name: add_default_context(service, folder) for name, service in found["services"].items()}
-        for name in services:
-            self.variables_of.setdefault(name, variables)
-        return found.replace_value({**found.value, "services": found["services"].replace_value(services)})
+        for kind in WORKLOADS:
+            entries = {name: add_default_context(service, folder) for name, service in found[kind].items()}
+            for name in entries:
+                self.variables_of.setdefault(name, variables)
+            found = found.replace_value({**found.value, kind: found[kind].replace_value(entries)})
+        return found
 
 
 def _require_values(paths: Sequence[Node]) -> None:
@@ -278,7 +284,7 @@ def add_default_context(service: Node, folder: str) -> Node:
 def _add_included_objects(document: Node, included: Node) -> Node:
     """Add the objects of an included project. The same name may come twice only with the same content."""
     entries = dict(document.value)
-    for kind in KINDS:
+    for kind in (*KINDS, "jobs"):
         objects = dict(document[kind].items())
         for name, node in included[kind].items():
             if name in objects and (objects[name].to_plain() or {}) != (node.to_plain() or {}):

@@ -33,6 +33,9 @@ def translate_service(name: str, service: Node, image: str, is_job: bool, object
     mounts, files = translate_mounts(service, objects, local)
     ports, port_labels = translate_ports(service, objects)
     labels, container_labels = translate_labels(service, objects)
+    if service["logging"].get("driver") == "local":
+        advice = "remove the driver to keep them for a week"
+        objects.findings.warn(service["logging"]["driver"], f"these logs are deleted with their container; {advice}")
     params = {
         "image": image,
         **{key: service.get(key) for key in _SAME_NAME},

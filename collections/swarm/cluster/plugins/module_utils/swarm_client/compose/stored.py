@@ -12,7 +12,7 @@ import re
 from collections.abc import Iterator
 
 from ..deploy.checks.variables import SHORTEST, mask_values
-from .nodes import ComposeError, Findings, Node
+from .nodes import ComposeError, Findings, Node, list_workloads
 from .request import CLUSTER, DOT_ENV, Request
 from .variables import find_references
 
@@ -37,7 +37,7 @@ def _list_choices(document: Node) -> Iterator[Node]:
         found += [*entry["path"], *entry["env_file"], entry["project_directory"]]
     for _key, entry in (*document["secrets"].items(), *document["configs"].items()):
         found += [entry["file"], entry["environment"]]
-    for _name, service in document["services"].items():
+    for _name, service in list_workloads(document):
         build = service["build"]
         found += [service["extends"]["file"], *service["label_file"], *(it["path"] for it in service["env_file"])]
         found += [mount["source"] for mount in service["volumes"] if mount.get("type") == "bind"]

@@ -22,7 +22,7 @@ from .project import NAME_VARIABLE, Project
 from .request import CLUSTER, DOT_ENV, SHELL, Request
 
 _ALWAYS_THERE = (NAME_VARIABLE, "PWD")
-_READ_BY_LOADER = re.compile(r"include\b.*|services\.(?P<service>.+)\.(env_file|label_file|extends)\b.*")
+_READ_BY_LOADER = re.compile(r"include\b.*|(services|jobs)\.(?P<service>.+)\.(env_file|label_file|extends)\b.*")
 _LITTER = re.compile(r"/(__pycache__/|\.git/)")
 
 

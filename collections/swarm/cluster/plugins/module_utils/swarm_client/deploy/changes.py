@@ -81,6 +81,7 @@ class Repeat(enum.Enum):
     STOPPED = enum.auto()
     NEW_DATA = enum.auto()
     SMOKE_TEST = enum.auto()
+    AWAITED = enum.auto()  # a scheduled job becomes a migration
 
 
 @dataclass(frozen=True)

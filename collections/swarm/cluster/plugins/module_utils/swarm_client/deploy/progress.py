@@ -13,6 +13,7 @@ from ..resources.patch import labels_of, read
 from ..resources.rollout import current_run
 from ..resources.routes import HOST_LABEL
 from ..resources.service_values import mode_of
+from ..rules import job_labels
 from ..rules.values import SECOND
 
 WAITING, WORKING, LIVE, UP, READY, FAILED = "waiting", "working", "live", "up", "ready", "failed"
@@ -28,7 +29,7 @@ ATTEMPTS = 3  # ended tasks in one slot that fail the deployment
 ENDED = ("complete", "failed", "rejected", "shutdown", "orphaned", "remove")
 RETURNED = "returned"
 """The last state of a service that has gone back with a failed release."""
-CRON_LABEL = "swarm.job.cron"
+CRON_LABEL = job_labels.CRON
 
 
 @dataclass(frozen=True)
@@ -153,7 +154,7 @@ class Watch:
     def compute_status(self, service: Json, tasks: list[Json], nodes: list[Json], now: float) -> Status:
         """Return the status. `tasks` are those with the service's newest spec."""
         if CRON_LABEL in labels_of(service):
-            return Status(READY, "scheduled")
+            return Status(READY, "on demand" if labels_of(service)[CRON_LABEL] == job_labels.ON_DEMAND else "scheduled")
         self._measure_lives(tasks, now)
         return self._add_check(self._judge_tasks(service, tasks, nodes, now), service)
 

@@ -36,6 +36,7 @@ _REPEATS = {
     Repeat.FAILED: " (try again)",
     Repeat.STOPPED: " (start again)",
     Repeat.SMOKE_TEST: " (run again, because it is a smoke test)",
+    Repeat.AWAITED: " (run now, because another service waits for it)",
     Repeat.NEW_DATA: " (run again, because the data has been replaced)",
 }
 _RESTARTS = {

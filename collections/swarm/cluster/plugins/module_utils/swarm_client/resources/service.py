@@ -9,6 +9,7 @@ from ..api.client import by_name
 from ..api.errors import ApiError, ClientError, Unreachable
 from ..api.polling import poll
 from ..api.reading import Access
+from ..rules.job_labels import CRON, ON_DEMAND, ON_DEMAND_LEVEL, keep_waiting
 from ..rules.values import SECOND, text_of, texts
 from . import blobs, jobs, rollout, volumes
 from .patch import Option, Plan, describe_leftovers, labels_of, plan, read, write
@@ -151,6 +152,10 @@ class Services:
         """Plan a declared service. `exact` resets omitted options. If it is None, a warning names them."""
         params = self.resolved(name, params)
         whole = self.with_default_label({**params, "labels": params["labels"] or {}}, current)
+        whole["labels"] = keep_waiting(read(current, "Labels") or {}, whole["labels"])
+        if whole["labels"].get(CRON) == ON_DEMAND and (exact or params["labels"] is not None):
+            subject = f"keeping job {name} from running without a schedule"
+            volumes.require_release(self.client, ON_DEMAND_LEVEL, subject, "remove the job")
         if exact:
             _require_whole(name, params, current)
             return service_plan(name, whole, current, whole=True)

@@ -27,7 +27,7 @@ def list_smoke_tests(desired: Desired, state: State) -> list[str]:
 
 def _is_meant_to_end(short: str, desired: Desired, state: State) -> bool:
     given, service = desired.services[short], state.find_service(short)
-    if progress.CRON_LABEL in given["labels"] or given.get("replicas") == 0:
+    if progress.CRON_LABEL in {*given["labels"], *labels_of(service or {})} or given.get("replicas") == 0:
         return False
     if given["mode"].endswith("-job"):
         return True

@@ -18,6 +18,7 @@ from ...resources.stack_successors import (
     shares_data,
 )
 from ...rules.findings import Finding, Kind, Severity
+from ...rules.job_labels import CRON, ON_DEMAND
 from ...rules.label_rules import Place
 from ...rules.label_table import TABLE
 from ..changes import INVALID, LOW_LEVEL, NOT_APPLIED, TWO_WRITERS, BuildImage, DeclareService, Plan, Remove, Repeat
@@ -30,7 +31,7 @@ from ..state import LEVEL, Image, State, list_mounts
 from ..traffic import guards, public_ports, route_moves
 from . import hosts, last_steps
 from .objects import plan_objects, plan_removals
-from .services import LINKS_LABEL, plan_service
+from .services import LINKS_LABEL, loses_schedule, plan_service
 from .stack_files import plan_stack_file
 
 RERUN = Kind("rerun", Severity.WARNING, "the service", "The service exits with code 0, and is restarted each time.")
@@ -46,6 +47,9 @@ def make_plan(desired: Desired, state: State, options: Options) -> Plan:
     plan.findings += public_ports.warn_of_open_databases(desired, state, plan)
     for short, change in plan.services.items():
         plan.findings += backup_plans.check_backup_labels(state.find_spec(short), change.spec, state.level)
+    for short in (it for it in desired.services if loses_schedule(it, desired, state)):
+        fact = f"job {short} has lost its schedule, and runs only on demand; a new stack would run it at once"
+        plan.warn(NOT_APPLIED, short, f'{fact}. Write the label {CRON}: "{ON_DEMAND}", or remove the job.')
     plan.findings += writes.check_writes(state, plan)
     return plan
 

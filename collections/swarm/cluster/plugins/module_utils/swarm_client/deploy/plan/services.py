@@ -9,6 +9,7 @@ from ...resources.registry_logins import LOGIN_LABEL
 from ...resources.service import IMAGE, PLATFORMS, REFERENCES, force, reference_to, service_plan
 from ...resources.service_values import image_name
 from ...resources.stack import PAUSED, full_params
+from ...rules.job_labels import CRON, ON_DEMAND
 from ...rules.values import SECOND
 from .. import progress
 from ..changes import DeclareService, Repeat
@@ -26,7 +27,7 @@ def plan_service(
 ) -> DeclareService | None:
     """Return the change that gives a service these options; None if it needs none."""
     name, service, current = desired.to_full_name(short), state.find_service(short), state.find_spec(short)
-    params, present = _resolve_params(short, given, names, state), labels_of(current or {})
+    params, present = _resolve_params(short, given, names, desired, state), labels_of(current or {})
     _add_links(short, params, desired, state)
     repeat = (repeat or find_repeat_reason(service, state)) if service else None
     if reruns.follows_data(_plan_spec(name, params, current, state.images[short]).wanted):
@@ -34,6 +35,8 @@ def plan_service(
             params["labels"][reruns.DATA_LABEL] = label
         has_new_data = label != present.get(reruns.DATA_LABEL, "") or reruns.gets_other_volume(short, desired, state)
         repeat = Repeat.NEW_DATA if service and has_new_data else repeat
+    if CRON in present and CRON not in params["labels"]:
+        repeat = Repeat.AWAITED
     # Any update runs a job again. Our own label and new credentials are no reason for that.
     is_old_job = params["mode"].endswith("-job") and service is not None and not repeat
     if (
@@ -66,14 +69,25 @@ def _declare_with_monitor(short: str, params: Json, repeat: Repeat | None, state
 def plan_stack_service(short: str, names: Names, desired: Desired, state: State) -> DeclareService | None:
     """Return the change for a service of a stack file; None if it needs none."""
     is_paused = read(state.find_service(short), "UpdateStatus.State") in PAUSED
-    params = _resolve_params(short, desired.services[short], names, state)
+    params = _resolve_params(short, desired.services[short], names, desired, state)
     return _declare_service(short, params, Repeat.PAUSED if is_paused else None, state, is_old_job=False)
 
 
-def _resolve_params(short: str, given: Json, names: Names, state: State) -> Json:
+def loses_schedule(short: str, desired: Desired, state: State) -> bool:
+    """Return whether a job has a schedule only in the cluster, and no service waits for it as for a migration."""
+    given = desired.services[short]
+    if CRON in given["labels"] or CRON not in labels_of(state.find_spec(short) or {}):
+        return False
+    is_awaited = any(short in step["after"] for step in (desired.whole or desired).steps.values())
+    return given.get("mode", "").endswith("-job") and not is_awaited
+
+
+def _resolve_params(short: str, given: Json, names: Names, desired: Desired, state: State) -> Json:
     params = _resolve_ids(full_params(state.to_full_name(short), given, names), state)
     if labels_of(state.find_spec(short) or {}).get(volumes.LABEL) == volumes.MANAGED == state.labels.get(volumes.LABEL):
         params["labels"].setdefault(volumes.LABEL, volumes.MANAGED)  # the cluster's default would keep it
+    if loses_schedule(short, desired, state):
+        params["labels"][CRON] = ON_DEMAND
     return params
 
 

@@ -11,7 +11,7 @@ from swarm_agent.manager.orchestrator.jobs import what_is_due
 from swarm_agent.model.objects import Service, Version
 from swarm_agent.model.service.cron import Schedule
 from swarm_agent.model.service.extensions import schedule
-from swarm_agent.model.specs import GlobalJob, ReplicatedJob, ServiceMode
+from swarm_agent.model.specs import GlobalJob, ReplicatedJob, RestartPolicy, ServiceMode
 from swarm_agent.model.states import TaskState as S
 from swarm_agent.model.times import SECOND, parse_rfc3339, rfc3339
 from tests.sim.orchestration_world import World, replace, world
@@ -203,3 +203,18 @@ def test_a_job_of_compose_meets_daylight_saving_as_in_docker(cron: str, night: s
     plan = schedule({"swarm.job.cron": f"CRON_TZ=Europe/Berlin {cron}", "swarm.job.compose": "true"})
     midnight = parse_rfc3339(f"{night}T00:00:00Z")
     assert plan and [rfc3339(at)[11:16] for at in plan.iterate_between(midnight, midnight + 120 * MINUTE)] == times
+
+
+@pytest.mark.parametrize(("is_of_compose", "tasks"), [("false", 2), ("true", 1)])
+def test_a_drain_does_not_repeat_a_job_of_compose(is_of_compose: str, tasks: int) -> None:
+    async def main() -> None:
+        async with world() as w:
+            labels = {"swarm.job.cron": "7 * * * *", "swarm.task.compose": "true", "swarm.job.compose": is_of_compose}
+            mode, once = ServiceMode(replicated_job=ReplicatedJob()), RestartPolicy(condition="none")
+            report = await w.create("exits:600", mode=mode, labels=labels, template={"restart_policy": once})
+            await asyncio.sleep(60)
+            await w.set_node(w.tasks(report)[0].node_id, availability="drain")
+            await asyncio.sleep(60)
+            assert len(w.tasks(report)) == tasks
+
+    run(main())

@@ -93,7 +93,7 @@ def test_any_single_slip_is_refused_with_the_right_name() -> None:
         ("swarm.http.route.admin.allow", Place.SERVICE, "swarm.http.routes.admin.allow?"),
         ("swarm.http.headers.X-Frame-Options", Place.SERVICE, "swarm.http.header.X-Frame-Options?"),
         ("swarm.backups.keep", Place.MOUNT, "did you mean swarm.backup.keep, which belongs on a service?"),
-        ("swarm.jobs.when", Place.SERVICE, "swarm.job.cron, swarm.job.missed, swarm.job.overlap"),
+        ("swarm.jobs.when", Place.SERVICE, "swarm.job.overlap, swarm.job.manual, swarm.job.compose"),
         ("swarm.http.router", Place.SERVICE, "(docker node update --label-add, or swarm_node)"),
         ("swarm.http.access_log", Place.NODE, "swarm_cluster)"),
         ("swarm.content.image", Place.TASK, "internal label, so remove it"),

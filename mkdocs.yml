@@ -71,6 +71,7 @@ nav:
       - Teams:
           - how-to/access.md
           - how-to/pipelines.md
+          - how-to/previews.md
           - how-to/scripts.md
           - how-to/python.md
       - Hosts:
@@ -148,6 +149,7 @@ nav:
           - reference/access.md
           - reference/roles.md
           - reference/pipelines.md
+          - reference/previews.md
       - Watching:
           - reference/web-page.md
           - reference/notifications.md

@@ -90,6 +90,7 @@ ROWS = (
     ("*upload* L/project/builder* L/deploy/*/build_host.py L/project/building.py", "builders"),
     ("S/project/* S/docker_cli.py S/short_names.py S/stacks.py S/cluster/secret.py", "project_verbs"),
     ("A/access/* A/api/keyed/* S/project/result.py L/*/identity.py L/deploy/*/ancestry.py P/*/origin.py", "pipeline"),
+    ("A/*preview* L/*preview* S/project/preview.py", "previews"),
     ("P/*/swarm_engine.py P/*/engineconfig.py", "engine_reload"),
     ("A/system/shutdown.py A/daemon.py P/*/engine_changes.py P/*/own_files.py P/*/agent_units.py", "shutdown"),
     ("L/transport/manager.py L/*/failover.py L/deploy/*/takeover.py", "lost_manager"),

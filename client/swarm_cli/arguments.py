@@ -27,11 +27,12 @@ PROJECT: Table = {
     "project_directory": ("--project-directory", "PATH", "base folder for relative paths"),
     "env_files": ("--env-file", "FILE", "read variables from this file instead of .env"),
     "profiles": ("--profile", "NAME", "profile to activate"),
+    "preview": ("--preview", "BRANCH", "act on the preview of this branch"),
 }
 FLAGS = {flag for flags, *_rest in (CLUSTER | PROJECT).values() for flag in flags.split()}
 _LISTS = ("files", "env_files", "profiles")
 _TARGETS = {
-    *CLUSTER, "files", "project_name", "project_directory", "env_files",
+    *CLUSTER, "files", "project_name", "project_directory", "env_files", "preview", "seed",
     "addresses", "copy", "file", "image", "lose", "lost", "name", "names", "node", "nodes", "service", "services",
     "snapshot", "source", "sources", "target", "term", "to",
 }  # fmt: skip

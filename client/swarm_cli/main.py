@@ -27,7 +27,7 @@ DESCRIPTION = "Works with a cluster from your own machine. `swarm COMMAND --help
 OTHER_MODULES = ("hosts.commands", "cluster_verbs", "completion", "stacks", "docker_cli")
 PROJECT_VERBS = (
     "deploy", "ps", "logs", "exec", "run", "forward", "restart", "config", "down", "history", "rollback", "env",
-    "up", "stop", "start", "scale", "cp", "job", "maintenance",
+    "up", "stop", "start", "scale", "cp", "job", "maintenance", "preview",
 )  # fmt: skip
 
 
@@ -107,9 +107,10 @@ def _cause(error: ClientError) -> str:
     return f"{error.call}: {error.cause}" if error.call and not is_refusal else str(error.cause)
 
 
-def _remind(options: argparse.Namespace, output: Output) -> None:
+def _remind(options: argparse.Namespace, output: Output, message: str) -> None:
     """Typed as it is shown, advice would act on the folder's stack or on the default cluster."""
     chosen = {"--cluster": options.cluster, "-p": options.project_name}
+    chosen["--preview"] = None if "preview" in message else options.preview
     if given := " ".join(f"{flag} {value}" for flag, value in chosen.items() if value):
         output.aside(f"       The commands in this message may need {given} too.")
 
@@ -120,8 +121,8 @@ def _run(options: argparse.Namespace, output: Output) -> int:
             code = session.call(options.run)
     except ClientError as error:
         output.error(_cause(error), error.remedy)
-        if "`swarm " in f"{error.cause} {error.remedy}":
-            _remind(options, output)
+        if "`swarm " in (message := f"{error.cause} {error.remedy}"):
+            _remind(options, output, message)
         return FAILED
     except ValueError as error:
         output.error(str(error))

@@ -12,6 +12,7 @@ from swarm_client.deploy.data.project_folders import name_folder_volume
 from swarm_client.resources.cluster import read_hostnames
 from swarm_client.resources.ends import EXPLAIN
 from swarm_client.resources.volumes import list_managed_volumes
+from swarm_client.rules.preview_names import read_stack
 
 from .arguments import PROJECT, add_shared
 from .project.files import find_stack
@@ -83,6 +84,8 @@ def _volume(session: Session, verb: str, name: str) -> str:
     if not (stack := _stack(session)):
         return name
     known = {volume["Name"] for volume in list_managed_volumes(session.client)}
+    if session.options.preview and name in known and read_stack(name) != stack:  # as with a fixed name in the files
+        raise ClientError(f"volume {name} is not the preview's", remedy=f"the names of those begin with {stack}")
     if name in known:
         return name
     of_folder = name_folder_volume(stack, name.removeprefix("./").rstrip("/"))

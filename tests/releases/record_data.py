@@ -162,6 +162,13 @@ def add_log_purge(manager):
     call(manager, "DELETE", "logs?stack=gone")
 
 
+def add_preview(manager):
+    """Releases before 0.9 lack the calls."""
+    settings = {"Domain": "preview.test", "Limit": 5, "Lifetime": 86400, "Memory": 2**29}
+    if call(manager, "POST", "preview-setups/branched", settings):
+        call(manager, "POST", "previews", {"Project": "branched", "Branch": "a", "Hosts": ["a.preview.test"]})
+
+
 def add_maintenance(manager):
     """A route in maintenance and with an error page. Routers save both pages. Releases before 0.8 lack the call."""
     labels = "-l com.docker.stack.namespace=closed -l swarm.http.host=closed.test"
@@ -245,6 +252,7 @@ def record(commit, lab):
         add_kept_log(manager)
         add_log_purge(manager)
         add_maintenance(manager)
+        add_preview(manager)
         add_variable(manager)
         add_access_key(manager)
         add_receiver(manager)

@@ -124,6 +124,14 @@ export interface Happening {
 type Table<T> = Record<string, T>;
 
 /** What `event: state` brings. */
+export interface Preview {
+  stack: string;
+  project: string;
+  branch: string;
+  urls: string[];
+  ends: string;
+}
+
 export interface Overview {
   now: string;
   host: string;
@@ -135,6 +143,7 @@ export interface Overview {
   routes: Table<Route>;
   events: Happening[];
   deployments: Table<Deployment>;
+  previews: Preview[];
 }
 
 /** What `event: change` brings: only what changed. `null` stands for a removed object. */
@@ -148,6 +157,7 @@ export interface Change {
   routes?: Table<Route | null>;
   events?: Happening[];
   deployments?: Table<Deployment | null>;
+  previews?: Preview[];
 }
 
 /** The overview with its tasks grouped. Groups that a change does not touch stay the same objects, so that their part
@@ -170,14 +180,15 @@ export function begin(overview: Overview, clock: number, old?: Cluster): Cluster
     volumes: overview.volumes ?? {}, // an older agent sends none of these
     routes: overview.routes ?? {},
     deployments: overview.deployments ?? {},
+    previews: overview.previews ?? [],
     ofNode: regroup(new Map(), tasks, "node"),
     ofService: regroup(new Map(), tasks, "service"),
     skew: clock - Date.parse(overview.now),
   };
 }
 
-const content = ({ host, summary, nodes, services, tasks, volumes, routes, events, deployments }: Overview): string =>
-  JSON.stringify([host, summary, nodes, services, tasks, volumes, routes, events, deployments]);
+const content = ({ host, summary, nodes, services, tasks, volumes, routes, events, deployments, previews }: Overview): string =>
+  JSON.stringify([host, summary, nodes, services, tasks, volumes, routes, events, deployments, previews]);
 
 export function apply(cluster: Cluster, change: Change, clock: number): Cluster {
   const next = { ...cluster, now: change.now, skew: clock - Date.parse(change.now) };
@@ -187,6 +198,7 @@ export function apply(cluster: Cluster, change: Change, clock: number): Cluster 
   if (change.volumes) next.volumes = merge(cluster.volumes, change.volumes);
   if (change.routes) next.routes = merge(cluster.routes, change.routes);
   if (change.deployments) next.deployments = merge(cluster.deployments, change.deployments);
+  if (change.previews) next.previews = change.previews;
   if (change.events?.length) next.events = [...change.events, ...cluster.events].slice(0, EVENTS);
   if (change.tasks) {
     next.tasks = merge(cluster.tasks, change.tasks);

@@ -133,7 +133,7 @@ function ProblemText({ problem, hosts }: { problem: Problem; hosts: Host[] }) {
 
 function ServiceList(props: { cluster: Cluster; services: Service[]; routes: Map<string, Route[]>; now: number; query: string }) {
   const { cluster, services, routes, now, query } = props;
-  const stacks = byStack(services, Object.values(cluster.deployments), fitting(query));
+  const stacks = byStack(services, Object.values(cluster.deployments), cluster.previews, fitting(query));
   const rows = stacks.some((stack) => stack.name) ? stacks.flatMap((stack) => [stack, ...stack.services]) : services;
   const [shown, end] = useRows(rows);
   const address = Object.values(cluster.nodes).find((node) => node.name === cluster.host)?.address ?? "";

@@ -1,7 +1,7 @@
 // The heading of a stack in the list of services, with its deployments.
 
 import { ago, count, counted, zoned } from "./format";
-import { ACTIVITIES, type Deployment, type Service, activityOf, byName } from "./model";
+import { ACTIVITIES, type Deployment, type Preview, type Service, activityOf, byName } from "./model";
 import { Dot, logsLink } from "./parts";
 
 /** `name` is empty for the services that belong to no stack. `deployments`: the newest first. */
@@ -9,17 +9,22 @@ export interface Stack {
   name: string;
   services: Service[];
   deployments: Deployment[];
+  preview?: Preview;
 }
 
-/** Stacks by name, then the other services. A stack that has only deployments is listed if its name `fits`. */
-export function byStack(services: Service[], deployments: Deployment[], fits: (name: string) => boolean): Stack[] {
+/** Stacks by name, each with its previews, then the other services. A stack without services is listed if its name `fits`. */
+export function byStack(services: Service[], deployments: Deployment[], previews: Preview[], fits: (name: string) => boolean): Stack[] {
   const stacks = new Map<string, Stack>();
   const stack = (name: string) => stacks.get(name) ?? stacks.set(name, { name, services: [], deployments: [] }).get(name)!;
   for (const service of services) stack(service.stack).services.push(service);
   for (const deployment of deployments.toSorted((a, b) => b.number - a.number)) {
     if (stacks.has(deployment.stack) || fits(deployment.stack)) stack(deployment.stack).deployments.push(deployment);
   }
-  return [...stacks.values()].sort((a, b) => Number(!a.name) - Number(!b.name) || byName(a, b));
+  for (const preview of previews) {
+    if (stacks.has(preview.stack) || fits(preview.stack)) stack(preview.stack).preview = preview;
+  }
+  const project = (one: Stack) => ({ name: one.preview?.project ?? one.name });
+  return [...stacks.values()].sort((a, b) => Number(!a.name) - Number(!b.name) || byName(project(a), project(b)) || byName(a, b));
 }
 
 /** `3 services` if all run, or else `3 services: 2 running, 1 stopped`. */
@@ -31,11 +36,11 @@ function describeServices(services: Service[]): string {
   return `${all}: ${present.map((word) => `${count(activities.filter((one) => one === word).length)} ${word}`).join(", ")}`;
 }
 
-export function StackRow({ stack: { name, services, deployments }, now }: { stack: Stack; now: number }) {
+export function StackRow({ stack: { name, services, deployments, preview }, now }: { stack: Stack; now: number }) {
   const [last] = deployments;
   const title = (
     <>
-      <h3 title={name}>{name || "Without a stack"}</h3>
+      <h3 title={name}>{preview ? `${preview.project} › ${preview.branch}` : name || "Without a stack"}</h3>
       <span class="size">{describeServices(services)}</span>
     </>
   );
@@ -63,6 +68,16 @@ export function StackRow({ stack: { name, services, deployments }, now }: { stac
         <a class="to-log" href={logsLink(name)} aria-label={`Logs of ${name || "services without a stack"}`}>
           Logs
         </a>
+        {preview && (
+          <p class="preview">
+            <span>Preview, ends {zoned(preview.ends)}</span>
+            {preview.urls.map((url) => (
+              <a key={url} href={url} target="_blank" rel="noreferrer">
+                {url}
+              </a>
+            ))}
+          </p>
+        )}
       </div>
     </div>
   );

@@ -14,4 +14,5 @@ references.py   what a spec takes from other stacks
 borrowing.py    what the leader must not do to a volume for a stack that only borrows it
 shared_names.py which names two stacks would share on a network
 images.py       which images a key may use
+previews.py     what a preview may have, whoever deploys it
 """

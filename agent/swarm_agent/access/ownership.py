@@ -25,6 +25,7 @@ from swarm_agent.model.service.runs import stack_in
 from swarm_agent.model.specs import Mount, ServiceSpec
 from swarm_agent.model.stack.access import AccessKey
 from swarm_agent.model.stack.deployments import Deployment, KeptService, Retired
+from swarm_agent.model.stack.previews import Preview
 from swarm_agent.model.stack.variables import Variable, VariableRecord
 from swarm_agent.model.volume.volumes import HostVolumes, Volume
 from swarm_agent.store.view import Reader
@@ -207,6 +208,8 @@ class Owners:
         """The stacks that may get requests for this name now. A proxy on a router's port gets all without a route."""
         covering = (name, wildcard_of(name))  # as in the routers, a wildcard stands for one label
         routed = {stack_in(it.spec.labels) for host in covering for it in self.reader.find(Service, http_host=host)}
+        if any(name in preview.hosts for preview in self.reader.all(Preview)):  # an administrator gave it the domain
+            return routed
         return routed.union(*(self.ports.get((number, "tcp"), ()) for number in ROUTER_PORTS))
 
     @cached_property

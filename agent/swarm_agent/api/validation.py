@@ -16,7 +16,7 @@ from functools import partial
 
 from msgspec.structs import replace
 
-from swarm_agent.access import writes
+from swarm_agent.access import previews, writes
 from swarm_agent.access.ownership import Owners
 from swarm_agent.access.reads import DryRun
 from swarm_agent.manager.control import networks, routes, secrets, services, volume_rules
@@ -135,6 +135,7 @@ def _try_as(grant: Grant | None, tx: Tx, change: Proposal, gossip_port: int) -> 
         stored = DryRun(grant, tx).by_name(Service, spec.name)
         limits.check_spec(spec, stored and stored.spec)  # it bounds the time of the rules
         wanted = replace(stored or Service(), spec=volume_rules.with_default(tx, spec, stored.spec if stored else None))
+        previews.check_write(tx, wanted, stored)  # no grant would help
         if missing := writes.missing_for(grant, Owners(tx), wanted, stored):
             raise writes.NotGranted(missing)
     return writes.transact(grant, tx, partial(_try, change=change, gossip_port=gossip_port))

@@ -6,6 +6,7 @@ from functools import partial
 
 from msgspec.structs import replace
 
+from swarm_agent.access import previews
 from swarm_agent.manager.control import variable_history, variables
 from swarm_agent.model.stack.variables import Variable, VariableChanges, VariablePurge
 from swarm_agent.store.tx import TooLarge, Tx
@@ -16,14 +17,20 @@ from .message import EMPTY, Response, json_response
 _RECORDS_AT_ONCE = 200
 
 
+def _locate(context: Context) -> str:
+    return previews.locate_variables(context.manager.store.view(), context.term)
+
+
 async def list_names(context: Context) -> Response:
     view = await context.store.read()
-    found = variables.of_stack(view, context.term) if context.term else sorted(view.all(Variable), key=lambda it: it.id)
+    found = (
+        variables.of_stack(view, _locate(context)) if context.term else sorted(view.all(Variable), key=lambda it: it.id)
+    )
     return json_response([replace(it, data=None) for it in found])
 
 
 async def list_values(context: Context) -> Response:
-    return json_response(variables.of_stack(await context.store.read(), context.term))
+    return json_response(variables.of_stack(await context.store.read(), _locate(context)))
 
 
 async def change(context: Context) -> Response:

@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-from collections.abc import AsyncIterator, Collection, Iterable, Mapping
+from collections.abc import AsyncIterator, Callable, Collection, Iterable, Mapping
 from typing import NamedTuple
 
 import msgspec
@@ -35,6 +35,7 @@ class Retention(NamedTuple):
     needed: Collection[str] | None
     keep: float
     short: bool = False
+    is_abandoned: Callable[[str], bool] = lambda _repository: False  # it is that of a removed preview
 
 
 class _ImageUser(msgspec.Struct):
@@ -60,6 +61,13 @@ def _is_replaced(arrival: Arrival, known: Iterable[Arrival]) -> bool:
     name, is_built = repository(arrival.reference), arrival.way == BUILT
     newer = [other for other in known if other.came > arrival.came]
     return any(repository(other.reference) == name and (other.way == BUILT) == is_built for other in newer)
+
+
+def _list_abandoned_tags(info: ImageInfo, rules: Retention) -> list[str]:
+    """Return the tags of removed previews, if the image has others too. Equal builds share one image."""
+    tags = info.repo_tags or []
+    abandoned = [tag for tag in tags if rules.is_abandoned(repository(tag))]
+    return abandoned if len(abandoned) < len(tags) else []
 
 
 def _names_to_delete(info: ImageInfo) -> list[str]:
@@ -112,12 +120,17 @@ class ImageCleaner:
                 continue
             if (info := listed.get(image)) is None:
                 del known[image]
+            elif surplus := _list_abandoned_tags(info, rules):
+                for tag in surplus:
+                    with contextlib.suppress(EngineRefusal):
+                        await self._engine.ask("DELETE", f"/images/{tag}")
             elif image in busy or any(key in (rules.needed or ()) for key in names_of(info, arrival)):
                 if not arrival.served or now - arrival.used >= NOTED:
                     arrival.served, arrival.used = True, now
             else:
                 idle[image] = max(self._idle.get(image, now), arrival.came)
-                if (at_once or now - idle[image] >= SETTLE) and is_due(arrival, known, rules, now):
+                is_abandoned = all(rules.is_abandoned(repository(it)) for it in info.repo_tags or [arrival.reference])
+                if (at_once or now - idle[image] >= SETTLE) and (is_abandoned or is_due(arrival, known, rules, now)):
                     async with self._removing:
                         if at_once or rules.short or not self._running_builds:
                             await self._remove(info, arrival)

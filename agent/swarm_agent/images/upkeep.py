@@ -154,7 +154,8 @@ class ImageUpkeep:
             if orders is not None:
                 await self._tell()
         if orders is self._orders:
-            await self.cleaner.sweep(listed, Retention(needed, self._keep, bool(self._short)), now)
+            rules = Retention(needed, self._keep, bool(self._short), (orders or ImageOrders()).is_abandoned)
+            await self.cleaner.sweep(listed, rules, now)
 
     async def _tell(self) -> None:
         async with self._reporting:  # so that an older list of spares never follows a newer one

@@ -10,6 +10,7 @@ from collections.abc import Iterator
 
 from msgspec.structs import replace
 
+from swarm_agent.access import previews
 from swarm_agent.model.backup.backups import BackupState, JobAction
 from swarm_agent.model.base import encode
 from swarm_agent.model.errors import BadRequest, Conflict, NotFound
@@ -75,6 +76,7 @@ def begin(tx: Tx, request: Beginning, rng: random.Random, *, tidies_others: bool
     """An earlier entry that never ended has lost its client. Raises InvalidArgument, FailedPrecondition."""
     levels.require(tx, V0_6, "the history of a stack")
     validate_object_name(request.stack)
+    previews.require_open(tx, request.stack)
     earlier = of_stack(tx, request.stack)
     for one in (it for it in earlier if it.result is DeploymentResult.RUNNING):
         _drop_contents(tx, replace(one, result=DeploymentResult.INTERRUPTED, site=None))

@@ -33,6 +33,7 @@ from .level_raiser import LevelRaiser
 from .orchestrator.loop import Orchestrator
 from .orchestrator.rebalancer import Rebalancer
 from .orchestrator.runs import RunSweeper
+from .previews.loop import PreviewLoop
 from .proofs import orders as proof_orders
 from .proofs.loop import ProofLoop
 from .raft_roster import RaftRoster
@@ -110,6 +111,7 @@ class Leader:
             BackupLoop(store, self.dispatcher.reports, clock=clock, rng=rng),
             StateSaver(store, clock=clock),
             ProofLoop(store, self.dispatcher.reports, clock=clock, rng=rng),
+            PreviewLoop(store, rng=rng),
             image_loop.ImageLoop(store, self.dispatcher.reports),
             LevelRaiser(store, self.dispatcher.is_connected),
             self.dispatcher,

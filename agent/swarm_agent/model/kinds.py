@@ -26,6 +26,7 @@ from .service.runs import is_run
 from .stack.access import AccessKey
 from .stack.deployments import Deployment, KeptService, Retired
 from .stack.logs import LogPurge
+from .stack.previews import Preview, PreviewSetup
 from .stack.variables import Variable, VariableRecord
 from .volume.volume_labels import mounts_of
 from .volume.volumes import HostVolumes, Volume
@@ -162,6 +163,8 @@ KINDS: dict[Kind, Traits] = {
     Issuers: Traits(listed=False),
     RouterState: Traits(listed=False),
     Maintenance: Traits(listed=False),
+    PreviewSetup: Traits(listed=False),
+    Preview: Traits(indexes={"project": lambda preview: (preview.project,)}, listed=False),
 }
 
 BY_NAME: dict[str, Kind] = {kind.KIND: kind for kind in KINDS}

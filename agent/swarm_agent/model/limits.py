@@ -88,6 +88,13 @@ STACK_VARIABLES = Limit("stored variables of a stack", 1_000)
 VARIABLE_VALUE = Limit("value of a stored variable", 127 * KIB, "bytes")  # Linux passes 128 KiB with the name
 VARIABLES_SIZE = Limit("size of a stack's stored variables as JSON", 512 * KIB, "bytes")  # one log entry can set all
 
+PREVIEW_SETUPS = Limit("projects with previews", 100)
+PREVIEWS = Limit("previews that a project may allow", 100)
+PREVIEW_SERVICES = Limit("services of a preview, with those of `swarm run`", 30)
+PREVIEW_NETWORKS = Limit("networks of a preview", 10)
+PREVIEW_OBJECTS = Limit("volumes, secrets or configs of a preview", 200)
+PREVIEW_HOSTS = Limit("host names of a preview", 10)
+
 HISTORY = Limit("task history of a slot", 100_000)
 HEARTBEAT = Limit("dispatcher heartbeat", 24 * 3600 * SECOND, "ns")
 SNAPSHOT_INTERVAL = Limit("log entries between snapshots", 10_000_000)
@@ -113,6 +120,7 @@ ALL: dict[str, tuple[Limit, ...]] = {
     ),
     "Stored variables": (VARIABLES, STACK_VARIABLES, VARIABLE_VALUE, VARIABLES_SIZE),
     "Maintenance and error pages": (PAGES, PAGE, MAINTENANCE_ADDRESSES, RETRY_AFTER),
+    "Previews": (PREVIEW_SETUPS, PREVIEWS, PREVIEW_SERVICES, PREVIEW_NETWORKS, PREVIEW_OBJECTS, PREVIEW_HOSTS),
     "Cluster settings": (HISTORY, HEARTBEAT, SNAPSHOT_INTERVAL, OLD_SNAPSHOTS, SLOW_FOLLOWERS, TICKS, POOLS),
     "All objects": (DNS_NAME, OBJECT_NAME, SECRET_DATA, CONFIG_DATA, SPEC_SIZE, LABELS, ENTRIES, TEXT, NUMBER),
     "Images from a local builder": (UPLOAD, LAYERS, IMAGE_CONFIGURATION),

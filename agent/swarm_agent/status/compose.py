@@ -14,6 +14,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from swarm_agent.access.previews import locate_variables
 from swarm_agent.manager.predicates import Mode, mode_of
 from swarm_agent.model import specs
 from swarm_agent.model.objects import Network, Service
@@ -35,7 +36,7 @@ def compose(view: Reader, service: Service, *, redact: bool = False) -> str:
     spec, container = service.spec, service.spec.task_template.container
     networks = spec.task_template.networks or spec.networks
     names = {one.target: network_name(view, one.target) for one in networks}
-    stack = spec.labels.get(STACK, "")
+    stack = locate_variables(view, spec.labels.get(STACK, ""))
     stored = [it.data or "" for it in view.find(Variable, stack=stack)]
     stored += [it.data for it in view.find(VariableRecord, stack=stack) if it.data]  # the service may still have these
     if stored or redact:

@@ -198,6 +198,16 @@ class EventRow(Shape, frozen=True):
     node: str = ""
 
 
+class PreviewRow(Shape, frozen=True):
+    """A preview. `ends`: when it expires, unless it is deployed again."""
+
+    stack: str
+    project: str
+    branch: str
+    urls: list[str]
+    ends: str
+
+
 class Overview(Shape, frozen=True):
     """Everything that the first screen shows. `host`: the manager that answers."""
 
@@ -211,6 +221,7 @@ class Overview(Shape, frozen=True):
     routes: dict[str, RouteRow]
     events: list[EventRow]
     deployments: dict[str, DeploymentRow]
+    previews: list[PreviewRow] = []
 
 
 class OverviewChange(Shape, frozen=True, omit_defaults=True):
@@ -225,6 +236,7 @@ class OverviewChange(Shape, frozen=True, omit_defaults=True):
     routes: dict[str, RouteRow | None] = {}
     events: list[EventRow] = []
     deployments: dict[str, DeploymentRow | None] = {}
+    previews: list[PreviewRow] | None = None  # all of them
 
 
 # --- one node --------------------------------------------------------------------------------------------------------

@@ -18,14 +18,25 @@ from swarm_agent.model.stack.deployments import Deployment
 from swarm_agent.store.view import Change, Reader
 from swarm_client.rules.words import format_count
 
-from . import access_keys, disks, encryption, faults, floating, images, moves, receivers, releases, stalls
+from . import access_keys, disks, encryption, faults, floating, images, moves, previews, receivers, releases, stalls
 from .activity import describe_activities, judge_activity
 from .deployments import deployments_of
 from .events import rows_of_event, rows_of_node, rows_of_tasks
 from .hosts import host_of, node_problem, quorum_problem
 from .routes import RouteRows
 from .rows import GroupedRows
-from .schema import DeploymentRow, EventRow, HostRow, Overview, OverviewChange, Problem, ServiceRow, Summary, TaskBlock
+from .schema import (
+    DeploymentRow,
+    EventRow,
+    HostRow,
+    Overview,
+    OverviewChange,
+    PreviewRow,
+    Problem,
+    ServiceRow,
+    Summary,
+    TaskBlock,
+)
 from .services import ServiceSummary, summarize
 from .volumes import VolumeRows
 
@@ -54,6 +65,7 @@ class OverviewTracker:
         self._services: dict[str, ServiceSummary] = {}
         self._volumes, self._routes = VolumeRows(), RouteRows()
         self._deployments = GroupedRows[DeploymentRow]()
+        self._previews: list[PreviewRow] = []
         self._node_problems: dict[str, Problem] = {}
         self._events: deque[EventRow] = deque(maxlen=EVENTS)
         self._summary = Summary(state="ok", text="")
@@ -64,6 +76,7 @@ class OverviewTracker:
         past = [row for event in history for row in rows_of_event(event)] + rows_of_tasks(view, view.all(Task))
         past += [row for node in view.all(Node) for row in rows_of_node(node)]
         self._events.extend(sorted(past, key=lambda row: row.time))
+        self._previews = previews.list_rows(view)
         yield from self.load_summary(view, now=now, has_leader=has_leader)
 
     def load_summary(self, view: Reader, *, now: int, has_leader: bool) -> Iterator[None]:
@@ -100,6 +113,7 @@ class OverviewTracker:
             routes=self._routes.rows(),
             events=list(reversed(self._events)),
             deployments=self._deployments.rows(),
+            previews=self._previews,
         )
 
     def update(self, view: Reader, changes: Sequence[Change], *, now: int, has_leader: bool) -> OverviewChange | None:
@@ -119,7 +133,9 @@ class OverviewTracker:
         summary = self._summarize(view, now, has_leader)
         changed = summary != self._summary
         self._summary = summary
-        if not (changed or nodes or services or tasks or volumes or routes or events or deployed):
+        earlier, self._previews = self._previews, previews.list_rows(view)
+        previewed = earlier != self._previews
+        if not (changed or nodes or services or tasks or volumes or routes or events or deployed or previewed):
             return None
         return OverviewChange(
             now=times.rfc3339(now),
@@ -131,6 +147,7 @@ class OverviewTracker:
             routes=routes,
             events=events,
             deployments=deployed,
+            previews=self._previews if previewed else None,
         )
 
     def _refresh_deployments(self, view: Reader, touched: Iterable[Deployment]) -> dict[str, DeploymentRow | None]:

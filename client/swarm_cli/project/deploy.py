@@ -34,6 +34,7 @@ from swarm_client.transport.manager import Manager
 
 from .files import read_with_stored
 from .result import Report, add_json, reported
+from .stack import format_local_time
 
 
 def add_commands(commands: Commands) -> None:
@@ -126,7 +127,9 @@ def _deploy(session: Session, options: argparse.Namespace, output: Output, repor
     output.heading(f"Stack {desired.name} {running}")
     if outcome.addresses or outcome.urls or not desired.named:  # the other services may have ports
         output.diff(format_addresses(outcome.addresses, outcome.urls, desired.name))
-    if news := losses.read_news(may_explain=not session.manager.uses_key):
+    if outcome.preview:
+        output.line(f"The preview ends at {format_local_time(outcome.preview['ExpiresAt'])}, unless you deploy again.")
+    elif news := losses.read_news(may_explain=not session.manager.uses_key):
         output.line(news)
     output.warn(outcome.warnings)
 

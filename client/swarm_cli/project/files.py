@@ -13,7 +13,8 @@ from swarm_client.compose.finding import Recall, complete_request, find_working_
 from swarm_client.compose.nodes import ComposeError, Findings, Node
 from swarm_client.compose.project import Project, load_project, read_outline
 from swarm_client.compose.request import Request, read_local_file
-from swarm_client.project.preparing import check_project_name, load_project_with_variables
+from swarm_client.project.preparing import check_project_name, load_branch, load_project_with_variables
+from swarm_client.rules.preview_names import name_stack
 
 _STDIN = {"-", "/dev/stdin", "/dev/fd/0"}
 
@@ -58,11 +59,15 @@ def _request(options: argparse.Namespace, findings: Findings, recall: Recall | N
 
 def read_project(options: argparse.Namespace, findings: Findings) -> Project:
     """The whole project, without the cluster's variables."""
+    if options.preview:
+        raise ComposeError("a preview depends on the cluster's settings and variables; add --stored")
     return load_project(_request(options, findings), findings)
 
 
 def read_with_stored(session: Session, findings: Findings) -> Project:
     """The whole project, with the variables that the cluster keeps for its stack. Raises ClientError too."""
+    if branch := session.options.preview:
+        return load_branch(session.client, _request(session.options, findings), branch, {}, findings)
     return load_project_with_variables(lambda: session.client, partial(_request, session.options, findings), findings)
 
 
@@ -84,7 +89,13 @@ def name_elsewhere(options: argparse.Namespace) -> str:
 
 
 def find_stack(options: argparse.Namespace) -> tuple[str, str]:
-    """The stack's name, and the folder of the files that gave it. It needs no variable or secret of the services.
+    """Like `find_project`, but with --preview the name is that of the preview's stack."""
+    project, folder = find_project(options)
+    return name_stack(project, options.preview) if options.preview else project, folder
+
+
+def find_project(options: argparse.Namespace) -> tuple[str, str]:
+    """The project's name, and the folder of the files that gave it. It needs no variable or secret of the services.
     With a given name, it needs no file at all, and the folder is ""."""
     if name := options.project_name or os.environ.get("COMPOSE_PROJECT_NAME"):
         return str(name), ""

@@ -5,8 +5,10 @@ from __future__ import annotations
 from swarm_cli.session import Session
 from swarm_client.api.errors import ClientError
 from swarm_client.resources import history
+from swarm_client.resources.previews import list_setups
 from swarm_client.resources.stack_variables import list_variables
 from swarm_client.resources.volumes import read_feature_level
+from swarm_client.rules.preview_names import name_set
 
 from .stack import Stack
 
@@ -21,6 +23,8 @@ def check_name(session: Session, stack: Stack, *, may_be_absent: bool = False) -
         return
     client, level = stack.client, read_feature_level(stack.client)
     if history.read_history(client, stack.name, level) or stack.listed(runs=True) or list_variables(client, stack.name):
+        return
+    if any(name_set(it["Project"]) == stack.name for it in list_setups(client)):
         return
     cause, remedy = f"there is no {stack}", "check the name with `swarm ls`"
     if may_be_absent or not session.options.project_name or level < history.LEVEL:

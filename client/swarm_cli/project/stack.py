@@ -19,6 +19,7 @@ from swarm_client.project.origin import read_checkout
 from swarm_client.resources import repositories
 from swarm_client.resources.history import read_history
 from swarm_client.resources.patch import read
+from swarm_client.resources.previews import find_preview
 from swarm_client.resources.volumes import read_feature_level
 from swarm_client.rules.findings import Finding
 
@@ -33,6 +34,8 @@ class Stack:
     def __init__(self, session: Session) -> None:
         self.name, folder = find_stack(session.options)
         self.manager, self.client = session.manager, session.client
+        if (branch := session.options.preview) and not find_preview(self.client, self.name):
+            raise ClientError(f"there is no preview {branch} on {self.manager}", remedy="see `swarm preview ls`")
         if self.manager.uses_key:
             caller.require_stack(self.client, self.name)
         if folder:

@@ -72,6 +72,8 @@ RIGHT: dict[str, Any] = {
     "/swarm-agent/v1/retired/{id}/revive": {"Name": "key"},
     "/swarm-agent/v1/variables/{id}": {"Set": {"A": {"Data": "b", "Files": [".env"]}}, "Remove": ["B"], "User": "u"},
     "/swarm-agent/v1/variables/{id}/history/purge": {"Names": ["A"]},
+    "/swarm-agent/v1/previews": {"Project": "web", "Branch": "a", "Hosts": ["a.p.test"], "MustExist": False},
+    "/swarm-agent/v1/preview-setups/{id}": {"Domain": "p.test", "Limit": 5, "Lifetime": 60, "Memory": 2**29},
     "/swarm-agent/v1/maintenance/{id}": {"Settings": {"Allow": ["::1"], "RetryAfter": 9, "Page": "a"}, "User": "u"},
     "/swarm-agent/v1/runs": {"Service": "web", "Slot": 1, "Entrypoint": ["sh"], "Args": ["a"], "Env": ["A=b"]},
     "/nodes/{id}/update": {"Role": "manager", "Availability": "active", "Labels": {"a": "b"}, "Name": "n"},

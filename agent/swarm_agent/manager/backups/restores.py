@@ -17,6 +17,8 @@ from swarm_agent.model.host.disks import disk_is_full, rate_shortage
 from swarm_agent.model.ids import new_id
 from swarm_agent.model.levels import V0_7, V0_8
 from swarm_agent.model.objects import Node
+from swarm_agent.model.service.depends_on import STACK
+from swarm_agent.model.stack.previews import Preview
 from swarm_agent.model.times import parse_rfc3339
 from swarm_agent.model.volume.volume_labels import NAME
 from swarm_agent.model.volume.volume_messages import DataOrigin
@@ -24,6 +26,7 @@ from swarm_agent.model.volume.volumes import HostVolumes, Volume, VolumeState
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
 from swarm_client.rules.backup_choice import OTHER_IDS
+from swarm_client.rules.preview_names import read_stack
 
 from . import findings, jobs, offsite, places, recovery, replication, sets
 
@@ -75,6 +78,8 @@ def commit_restore(tx: Tx, state: BackupState, volume: Volume, job: Job, rng: ra
     """Make the restored folder the data of its volume. Raises ClusterError before it writes anything."""
     check_commit(tx, volume, job)
     new = records.replace_data(tx, job.to or volume.name, job.node_id, DataOrigin.RESTORE, job.id, rng=rng)
+    if (preview := tx.get(Preview, read_stack(job.to))) is not None and job.to in preview.copies:
+        tx.update(replace(new, labels={STACK: preview.id}))
     if job.snapshot is not None and not job.to and levels.current(tx) >= V0_7:
         state = replace(state, restored_from=job.snapshot.job)
         state = replace(state, restored_generation=new.generation) if levels.current(tx) >= V0_8 else state

@@ -11,6 +11,7 @@ from swarm_agent.model.routing.maintenance import Maintenance
 from swarm_agent.model.service.runs import is_run
 from swarm_agent.model.stack.access import AccessKey
 from swarm_agent.model.stack.deployments import Deployment
+from swarm_agent.model.stack.previews import PreviewSetup
 from swarm_agent.model.stack.variables import Variable, VariableRecord
 from swarm_agent.store.view import Reader
 
@@ -20,6 +21,7 @@ KINDS: tuple[type[Stored], ...] = (
     Deployment,
     Maintenance,
     Node,
+    PreviewSetup,
     Secret,
     Service,
     Variable,

@@ -22,8 +22,10 @@ from swarm_agent.model.service.depends_on import STACK
 from swarm_agent.model.service.runs import stack_in
 from swarm_agent.model.specs import ServiceSpec
 from swarm_agent.model.stack.access import AccessKey, Grant, KeyRequest
+from swarm_agent.model.stack.previews import PreviewSetup
 from swarm_agent.pki.ssh_keys import read_public_key
 from swarm_agent.store.tx import Tx
+from swarm_client.rules.preview_names import name_set
 
 from . import levels
 
@@ -122,7 +124,11 @@ def differences(before: AccessKey, after: AccessKey) -> list[str]:
 def warnings_about(tx: Tx, key: AccessKey) -> list[str]:
     """What the administrator should know about a key's grant."""
     running = {service.spec.labels.get(STACK) for service in tx.all(Service)}
+    seeds = {name_set(it.id): it.settings.seed for it in tx.all(PreviewSetup)}
+    running.update(seeds)
     warnings = [f"there is no stack {it} yet; check its name" for it in key.grant.stacks if it not in running]
+    for seed in filter(None, map(seeds.get, key.grant.stacks if key.grant.role == "deploy" else ())):
+        warnings.append(f"through a preview, this key can read all backed-up data of stack {seed}")
     warnings += _list_taken_prefixes(Owners(tx), key.grant)
     warnings += _list_unknown_names(Owners(tx), key.grant)
     warnings += [f"with {it}, this key can become root on a host" for it in key.grant.allow if is_root(it)]

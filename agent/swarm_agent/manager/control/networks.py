@@ -5,6 +5,7 @@ from __future__ import annotations
 import ipaddress
 import random
 
+from swarm_agent.access import previews
 from swarm_agent.manager.allocator.networks import VXLAN_OPTION, held_vni, read_vni
 from swarm_agent.manager.allocator.pools import LAST_VNI, MESH_VNI
 from swarm_agent.manager.allocator.ports import needs_ingress
@@ -93,6 +94,7 @@ def create_network(tx: Tx, request: NetworkCreateRequest, rng: random.Random) ->
         scope="swarm",
     )
     network = Network(id=new_id(rng), spec=spec)
+    previews.check_write(tx, network)
     if overlaps.subnets_of(network):
         overlaps.check_new(network, overlaps.hosts_of(tx.all(Node)))
     return tx.create(network)

@@ -11,6 +11,7 @@ from typing import Any, TypeVar
 
 from msgspec.structs import replace
 
+from swarm_agent.access import previews
 from swarm_agent.model import limits
 from swarm_agent.model.errors import BadRequest, InvalidArgument, NotFound, UnknownError
 from swarm_agent.model.ids import new_id
@@ -51,6 +52,7 @@ def create(tx: Tx, kind: type[S], spec: SecretSpec | ConfigSpec, rng: random.Ran
     check_room(tx, kind)
     # Plain base64, as clients and nodes expect it.
     stored: Any = kind(id=new_id(rng), spec=replace(spec, data=base64.b64encode(data).decode()))  # type: ignore[arg-type]
+    previews.check_write(tx, stored)
     return tx.create(stored)  # type: ignore[no-any-return]
 
 
@@ -63,6 +65,7 @@ def relabel(tx: Tx, kind: type[S], term: str, version: int, spec: Any) -> S:
     changed: Any = replace(obj, spec=replace(obj.spec, labels=spec.labels), version=Version(index=version))
     limits.check_spec(changed.spec, obj.spec)
     labels.check_names(Place.SECRET, spec.labels, obj.spec.labels)
+    previews.check_write(tx, changed, obj)
     return tx.update(changed)  # type: ignore[no-any-return]
 
 
@@ -95,8 +98,10 @@ def revive(tx: Tx, id_: str, name: str) -> None:
         raise NotFound(f"no deployment in the history has a removed secret or config {id_}")
     obj: Any = retired.secret or retired.config
     check_room(tx, type(obj))
+    revived = replace(obj, spec=replace(obj.spec, name=name))
+    previews.check_write(tx, revived)
     tx.delete(Retired, id_)
-    tx.create(replace(obj, spec=replace(obj.spec, name=name)))
+    tx.create(revived)
 
 
 def _references(kind: type[Any], service: Service) -> set[str]:

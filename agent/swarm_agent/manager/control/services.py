@@ -10,6 +10,7 @@ import random
 
 from msgspec.structs import replace
 
+from swarm_agent.access import previews
 from swarm_agent.manager.allocator import ports
 from swarm_agent.manager.orchestrator.former_routes import keep_former_routes
 from swarm_agent.manager.predicates import ACTIVE, PAUSED_STATES, UpdatePhase, mode_of, update_state
@@ -61,6 +62,7 @@ def create_service(
     limits.check_spec(spec)
     labels.check_service_names(tx, spec)
     service_spec.validate(spec)
+    previews.check_write(tx, Service(spec=spec))
     _check_level(tx, spec)
     _check_networks(tx, spec)
     _check_ports(tx, spec, gossip_port)
@@ -134,6 +136,7 @@ def update_service(
         if _is_forced(spec, service.spec):
             require_manual_runs(spec)
         changed = with_new_spec(service, spec, tx.now)
+    previews.check_write(tx, changed, service)
     check_dependencies(tx, changed.spec, service.spec)
     routes.check_service(tx, changed.spec, service, shares_routes=shares_routes)
     volume_rules.check_service(tx, changed.spec)

@@ -7,6 +7,7 @@ import re
 
 from msgspec.structs import replace
 
+from swarm_agent.access import previews
 from swarm_agent.model import limits
 from swarm_agent.model.base import encode_stored
 from swarm_agent.model.errors import BadRequest
@@ -33,6 +34,10 @@ def change(tx: Tx, stack: str, request: VariableChanges) -> list[VariableRecord]
     levels.require(tx, V0_7, "a stored variable")
     if not _STACK.fullmatch(stack):
         raise BadRequest("a stack's name may have only up to 63 letters, digits, hyphens and underscores")
+    if (shared := previews.locate_variables(tx, stack)) != stack:
+        raise BadRequest(
+            "all previews of a project share their variables", remedy=f"use `swarm -p {shared} env set NAME`"
+        )
     for name, value in request.set.items():
         _check(name, value)
     removed = set(request.remove)

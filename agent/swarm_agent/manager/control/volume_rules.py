@@ -6,6 +6,7 @@ from collections.abc import Mapping
 
 from msgspec.structs import replace
 
+from swarm_agent.access import previews
 from swarm_agent.manager.predicates import mode_of
 from swarm_agent.model.errors import FailedPrecondition, InvalidArgument, concerning
 from swarm_agent.model.levels import V0_5
@@ -138,7 +139,8 @@ def check_cluster(labels: Mapping[str, str]) -> None:
 
 def check_removal(view: Reader, node: Node) -> None:
     """Raise FailedPrecondition if the node owns volumes, unless its label consents to their loss."""
-    names = sorted(volume.name for volume in view.find(Volume, node_id=node.id) if volume.node_id == node.id)
+    owned = [volume for volume in view.find(Volume, node_id=node.id) if volume.node_id == node.id]
+    names = sorted(volume.name for volume in owned if not previews.is_discarded(view, volume))
     if names and node.spec.labels.get(LABEL) != ABANDON:
         more = f" and {len(names) - levels.MAX_NAMES} more" if len(names) > levels.MAX_NAMES else ""
         raise FailedPrecondition(

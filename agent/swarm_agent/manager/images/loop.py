@@ -8,10 +8,12 @@ from collections.abc import Sequence
 from swarm_agent.manager.control import levels
 from swarm_agent.manager.feeds import Feed, HostReports
 from swarm_agent.manager.reconcile.single_loop import SingleLoop
-from swarm_agent.model.image.image_copies import ImageOrders, ImageRecord, ImageReport, stamp_of
+from swarm_agent.model.image.image_copies import ImageOrders, ImageRecord, ImageReport, key_of, stamp_of
+from swarm_agent.model.image.images import BUILDS
 from swarm_agent.model.levels import V0_6
 from swarm_agent.model.objects import Cluster, FeatureLevel, Node, Service
 from swarm_agent.model.stack.deployments import Deployment
+from swarm_agent.model.stack.previews import Preview, PreviewSetup
 from swarm_agent.store.store import Store
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Change, Reader
@@ -27,15 +29,22 @@ def orders_for(view: Reader, node: Node) -> ImageOrders | None:
     if levels.current(view) < V0_6:
         return None
     keep = {it.image: it.reference for it in sorted(view.find(ImageRecord, node_id=node.id), key=lambda it: it.id)}
-    return ImageOrders(needed=sorted(it.id for it in view.all(ImageRecord)), keep=keep)
+    return ImageOrders(
+        needed=sorted(it.id for it in view.all(ImageRecord)),
+        keep=keep,
+        previewed=sorted(key_of(BUILDS + it.id) for it in view.all(PreviewSetup)),
+        previews=sorted(key_of(BUILDS + it.id) for it in view.all(Preview) if not it.is_removed),
+    )
 
 
 def _changes_orders(view: Reader, change: Change) -> bool:
-    _, old, new = change
+    kind, old, new = change
+    if kind is not ImageRecord:
+        return True
     return old is None or new is None or (old.image, old.keepers) != (new.image, new.keepers)
 
 
-FEED = Feed(kinds=(ImageRecord,), compute=orders_for, matters=_changes_orders)
+FEED = Feed(kinds=(ImageRecord, Preview, PreviewSetup), compute=orders_for, matters=_changes_orders)
 
 
 class ImageLoop(SingleLoop):

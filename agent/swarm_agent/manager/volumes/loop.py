@@ -15,6 +15,7 @@ from swarm_agent.manager.reconcile.single_loop import SingleLoop
 from swarm_agent.model.base import encode_stored
 from swarm_agent.model.levels import V0_5
 from swarm_agent.model.objects import FeatureLevel, Node, Service, Task
+from swarm_agent.model.stack.previews import Preview
 from swarm_agent.model.volume.volume_labels import is_managed, local_mounts, mounts_of
 from swarm_agent.model.volume.volume_messages import VolumeReport
 from swarm_agent.model.volume.volumes import HostVolumes, Volume
@@ -69,7 +70,7 @@ class VolumeLoop(SingleLoop):
             return any(local_mounts(it.spec.task_template) for it in (old, new) if it is not None)
         if kind is Node:
             return old is None or new is None or (old.spec, old.status) != (new.spec, new.status)
-        return kind in (Volume, FeatureLevel)
+        return kind in (Volume, FeatureLevel, Preview)
 
     async def reconcile(self) -> None:
         if levels.current(self._store.view()) < V0_5:

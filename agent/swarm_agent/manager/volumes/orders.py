@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 from msgspec.structs import replace
 
+from swarm_agent.access import previews
 from swarm_agent.manager.control import levels
 from swarm_agent.manager.feeds import Feed
 from swarm_agent.model.levels import V0_5
@@ -137,6 +138,8 @@ def _is_due(view: Reader, node_id: str, copy: SetAside) -> bool:
     volume = by_name(view, copy.name)
     if volume is None or volume.copy_id == copy.id:
         return False
+    if copy.volume_id == volume.id and previews.is_discarded(view, volume):
+        return True
     if copy.move_id:
         # The owner's report may be older than the failure. Its answer to a survey for this copy is not.
         is_confirmed = copy.id in report_of(view, volume.node_id).surveyed and has_whole_data(view, volume)

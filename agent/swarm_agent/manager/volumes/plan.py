@@ -9,6 +9,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from swarm_agent.access import previews
 from swarm_agent.manager.orchestrator.slots import why_volumes_stay
 from swarm_agent.manager.predicates import is_drained, is_live, node_is_lost
 from swarm_agent.model.ids import new_id
@@ -16,12 +17,14 @@ from swarm_agent.model.objects import Node, Service, Task
 from swarm_agent.model.service.depends_on import STACK
 from swarm_agent.model.service.extensions import read_duration
 from swarm_agent.model.specs import STOP_GRACE_PERIOD, Mount
+from swarm_agent.model.stack.previews import Preview
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import SECOND, parse_rfc3339, rfc3339
 from swarm_agent.model.volume.volume_labels import KEEP_OLD, KEEP_OLD_DEFAULT, is_managed, local_mounts, mounts_of
 from swarm_agent.model.volume.volume_messages import DataOrigin, MarkerState, MovePhase
 from swarm_agent.model.volume.volumes import OldCopy, Volume, VolumeMove, VolumeState
 from swarm_agent.store.tx import Tx
+from swarm_client.rules.preview_names import read_stack
 
 from . import adoption, arrival, borrowers, commands, records, takeover
 from .move import AbortMove, CommitMove, EnterPhase, MoveFacts, Side, next_step
@@ -57,6 +60,8 @@ class VolumePlan:
     def run(self) -> VolumePlan:
         tx = self._tx
         for name, mount in self._wanted.items():
+            if (preview := tx.get(Preview, read_stack(name))) is not None and not preview.is_seeded:
+                continue  # its tasks wait, and do not start on an empty volume
             known = records.by_name(tx, name)
             labels = mount.volume_options.labels if mount.volume_options is not None else {}
             labels = {key: text for key, text in labels.items() if "{{" not in text}
@@ -255,6 +260,9 @@ class VolumePlan:
         busy.update(old.node_id for old in volume.old_copies if deletes and self._exists(volume, old))
         if volume.node_id not in self._current:
             busy.add(volume.node_id)
+        if previews.is_discarded(tx, volume):  # every copy must go, also from a host that is down now
+            up = {node.id for node in tx.all(Node)}
+            busy.update(id_ for id_ in up if any(it.volume_id == volume.id for it in report_of(tx, id_).set_aside))
         if busy.isdisjoint(up) and not (deletes and volume.node_id in busy and tx.get(Node, volume.node_id)):
             tx.delete(Volume, volume.id)
             self.events.append(f"volume {volume.name}: {'removed' if deletes else 'released'}")

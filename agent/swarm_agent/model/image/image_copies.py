@@ -15,6 +15,7 @@ import msgspec
 from swarm_agent.model import levels
 from swarm_agent.model.message import SessionMessage
 from swarm_agent.model.objects import Stored
+from swarm_client.rules.preview_names import SEPARATOR
 
 SPARES = 2
 LOCAL, REGISTRY = "local", "registry"
@@ -53,6 +54,13 @@ class ImageOrders(SessionMessage, frozen=True, tag="image-orders"):
 
     needed: list[str] = []
     keep: dict[str, str] = {}
+    previewed: list[str] = []  # the keys of the build repositories of projects with previews; from level 7 on
+    previews: list[str] = []  # and those of their present previews
+
+    def is_abandoned(self, repository: str) -> bool:
+        """Return whether a repository has the builds of a preview that no longer exists."""
+        project, separator, _ = repository.partition(SEPARATOR)
+        return bool(separator) and key_of(project) in self.previewed and key_of(repository) not in self.previews
 
     @property
     def needs(self) -> int:

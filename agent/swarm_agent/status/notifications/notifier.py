@@ -26,6 +26,7 @@ from swarm_agent.model.errors import ClusterError
 from swarm_agent.model.notification.notifications import REFUSED, AlertReceiver
 from swarm_agent.model.notification.notify_settings import NotifySettings, ReceiverAddress
 from swarm_agent.model.objects import Cluster, FeatureLevel, Node
+from swarm_agent.status.previews import is_of_preview
 from swarm_agent.status.receivers import KIND
 from swarm_agent.status.schema import Problem
 from swarm_agent.status.services import host_name
@@ -127,7 +128,8 @@ class Notifier(SingleLoop):
             began = time.thread_time()
         self._watch = self._watch or AlertWatch()
         alerted = [key for one in view.all(AlertReceiver) for key in one.alerts]
-        self._watch.see(tracker.single_problems(), alerted, now, self._settings.after)
+        problems = [it for it in tracker.single_problems() if not is_of_preview(view, it)]
+        self._watch.see(problems, alerted, now, self._settings.after)
         return spent + time.thread_time() - began
 
     def _without_leader(self, view: View, *, has_told: bool) -> list[Problem]:

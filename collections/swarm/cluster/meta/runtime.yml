@@ -25,6 +25,7 @@ action_groups:
     - swarm_node
     - swarm_node_info
     - swarm_offsite
+    - swarm_preview
     - swarm_problem_info
     - swarm_quorum
     - swarm_ready
@@ -67,6 +68,7 @@ plugin_routing:
     swarm_node: {action_plugin: swarm.cluster.checked}
     swarm_node_info: {action_plugin: swarm.cluster.checked}
     swarm_offsite: {action_plugin: swarm.cluster.checked}
+    swarm_preview: {action_plugin: swarm.cluster.checked}
     swarm_problem_info: {action_plugin: swarm.cluster.checked}
     swarm_quorum: {action_plugin: swarm.cluster.checked}
     swarm_ready: {action_plugin: swarm.cluster.checked}

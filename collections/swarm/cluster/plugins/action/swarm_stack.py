@@ -24,6 +24,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.compose
     complete_request,
 )
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.compose.nodes import ComposeError, Findings
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.compose.previews import load_preview
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.compose.project import load_project
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.compose.request import Request, read_local_file
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.compose.stand_ins import is_env_name
@@ -116,13 +117,15 @@ class ActionModule(Declaring):
         """Return the task's options plus the parsed compose files."""
         options = super().options(task_vars)
         compose = options.pop("compose", None)
-        if "name" in options and options["name"] in (None, ""):
-            raise AnsibleActionFail("name is empty; check the variable that should give it")
+        for key in (it for it in ("name", "preview") if it in options and options[it] in (None, "")):
+            raise AnsibleActionFail(f"{key} is empty; check the variable that should give it")
         if options.get("state", "present") != "present":
             return options
         is_stack_file = options.get("mode", "stack") == "stack"
         if is_stack_file and (options.get("profiles") or options.get("env_files")):
             raise AnsibleActionFail("profiles and env_files need mode: compose")
+        if is_stack_file and "preview" in options:
+            raise AnsibleActionFail("preview needs mode: compose")
         if compose is not None and not is_stack_file:
             raise AnsibleActionFail("mode: compose reads files on the controller; set file instead of compose")
         options = _with_builder(options, is_stack_file)
@@ -237,12 +240,20 @@ class ActionModule(Declaring):
             raise AnsibleActionFail("the name of a file is empty; check the variable that should give it")
         return [self._find_needle("files", name) for name in names]
 
+    def _load_project(self, request, env_files, findings, options, task_vars):
+        is_preview = "preview" in options
+        self._asks_for_variables = self._asks_for_variables or is_preview or _may_use_stored(request, env_files)
+        stored = self._stored(options, task_vars) if self._asks_for_variables else {}
+        if not is_preview:
+            return _loaded(request, env_files, findings, stored)
+        target = self._recall("preview_target", {"target": True}, options, task_vars)
+        complete = complete_request(request, request.folder, env_files, findings)
+        return load_preview(complete, target, stored, request.variables, findings)
+
     def _translated(self, request, env_files, options, task_vars):
         findings = Findings()
         try:
-            self._asks_for_variables = self._asks_for_variables or _may_use_stored(request, env_files)
-            stored = self._stored(options, task_vars) if self._asks_for_variables else {}
-            project = _loaded(request, env_files, findings, stored)
+            project = self._load_project(request, env_files, findings, options, task_vars)
             found = translate_project(
                 project,
                 lambda read_only: self._recall("deployed_folders", {"read_only": read_only}, options, task_vars),

@@ -43,6 +43,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.progress import Status
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.reading import recall_folders
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.run import Deployment
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources import previews
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.blobs import (
     own_labels,
     shown_content,
@@ -57,6 +58,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resourc
     read_variables,
 )
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.findings import Consent
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.preview_names import name_set, name_stack
 
 BUILD_LINES = 30
 _REPEATS = {
@@ -106,15 +108,39 @@ class Recall(Declaration):
 
     def result(self) -> Json:
         """Return the deployed folders' kinds, the stored variables, or what the cluster has of an image."""
+        project, branch = self.params["name"], self.params["preview"]
+        stack = name_stack(project, branch) if branch else project
+        if (self.params["desired"] or {}).get("target"):
+            return {"preview_target": previews.choose_target(self._read_setup(project), branch)}
         if path := (self.params["desired"] or {}).get("folder"):
-            return {"folder_base": find_folder_base(self.client, self.params["name"], path)}
+            return {"folder_base": find_folder_base(self.client, stack, path)}
         if (layers := (self.params["desired"] or {}).get("layers")) is not None:
-            return {"layers_present": count_present_layers(self.client, self.params["name"], layers)}
+            return {"layers_present": count_present_layers(self.client, stack, layers)}
         if (self.params["desired"] or {}).get("variables"):
-            stored = read_variables(self.client, self.params["name"]) if self.ask("/swarm") else {}
+            stored = read_variables(self.client, name_set(project) if branch else stack) if self.ask("/swarm") else {}
             return {"stored_variables": encode_option({name: [it.value, it.files] for name, it in stored.items()})}
         read_only = (self.params["desired"] or {}).get("read_only", [])
-        return {"deployed_folders": recall_folders(self.client, self.params["name"], read_only, self.check)}
+        return {"deployed_folders": recall_folders(self.client, stack, read_only, self.check)}
+
+    def _read_setup(self, project: str) -> Json:
+        """Return the set-up of a project's previews. In check mode, an earlier task may not have stored it."""
+        if self.check and not (self.ask("/swarm") and previews.find_setup(self.client, project)):
+            settings = previews.build_settings(previews.DEFAULTS | {"domain": "preview.invalid"})
+            return {"Project": project, "Settings": settings, "Previews": []}
+        return previews.require_setup(self.client, project)
+
+
+class PreviewRemoval(Declaration):
+    """Removes a preview."""
+
+    def run(self) -> None:
+        """Wait for the hosts even if the removal has begun earlier."""
+        project, branch = self.params["name"], self.params["preview"]
+        found = previews.find_preview(self.client, name_stack(project, branch)) if self.ask("/swarm") else None
+        if found and not found["IsRemoved"]:
+            self.note(f"removed preview {branch} of {project}", {found["Stack"]: "present"}, {found["Stack"]: None})
+        if found and not self.check:
+            self.warnings += previews.remove_preview(self.client, found["Stack"], self.params["wait_timeout"])
 
 
 class Stack(Declaration):
@@ -126,7 +152,9 @@ class Stack(Declaration):
         self._is_absent = params["state"] == "absent"
         stack_file = self._is_absent or params["mode"] == "stack"
         files = {} if self._is_absent else {**params["desired"], "contents": params["contents"] or {}}
-        self._desired = Desired(params["name"], stack_file=stack_file, **files)
+        if (target := files.get("preview")) and params["contexts"]:  # the call before the builds has created it
+            files["preview"] = {**target, "exists": True}
+        self._desired = Desired(target["stack"] if target else params["name"], stack_file=stack_file, **files)
         try:
             self._desired = select_services(self._desired, params["services"] or (), params["no_deps"], params["prune"])
             self._consent = Consent.from_options(params)

@@ -49,6 +49,12 @@ options:
     choices: [stack, compose]
     default: stack
     version_added: 0.5.0
+  preview:
+    description:
+      - A branch. The task deploys or removes that preview of the project O(name), and not the stack itself.
+      - It needs O(mode=compose) and M(swarm.cluster.swarm_preview). O(state=absent) also deletes the preview's data.
+    type: str
+    version_added: 0.9.0
   profiles:
     description:
       - Profiles to activate. Requires O(mode=compose).
@@ -343,7 +349,7 @@ actions:
 """
 
 from ansible_collections.swarm.cluster.plugins.module_utils.declare import run_and_exit
-from ansible_collections.swarm.cluster.plugins.module_utils.stack_project import Recall, Stack
+from ansible_collections.swarm.cluster.plugins.module_utils.stack_project import PreviewRemoval, Recall, Stack
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.registry_logins import REGISTRY_SPEC
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.service import RESOLVE
@@ -358,6 +364,7 @@ def main():
             "name": {"type": "str", "required": True},
             "state": {"type": "str", "choices": ["present", "absent"], "default": "present"},
             "mode": {"type": "str", "choices": ["stack", "compose"], "default": "stack"},
+            "preview": {"type": "str"},
             "profiles": {"type": "list", "elements": "str"},
             "env_files": {"type": "list", "elements": "path"},
             "contexts": {"type": "dict"},
@@ -402,7 +409,8 @@ def main():
         run_and_exit(module, Recall(module), lambda: None)
     if module.params["state"] == "present" and module.params["desired"] is None:
         module.fail_json(msg="swarm_stack must run through its action plugin, which reads the file on the controller")
-    stack = Stack(module)
+    is_removal = module.params["preview"] is not None and module.params["state"] == "absent"
+    stack = PreviewRemoval(module) if is_removal else Stack(module)
     run_and_exit(module, stack, stack.run)
 
 

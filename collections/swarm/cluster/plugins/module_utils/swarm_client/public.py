@@ -20,7 +20,7 @@ from .deploy.progress import Status
 from .deploy.run import Deployment, Outcome
 from .project.building import Building
 from .project.plan_text import format_origin, format_plan
-from .project.preparing import check_project_name, load_project_with_variables, prepare_project
+from .project.preparing import check_project_name, load_branch, load_project_with_variables, prepare_project
 from .rules.findings import Consent
 from .rules.remedies import advise_commands
 from .transport import manager
@@ -70,6 +70,7 @@ class Cluster:
         *,
         files: Sequence[Path] | None = None,
         name: str | None = None,
+        preview: str | None = None,
         variables: Mapping[str, str] | None = None,
         prune: bool = False,
         dry_run: bool = False,
@@ -84,7 +85,7 @@ class Cluster:
         `timeout` is in seconds. Raises ClientError."""
         if self._is_closed:
             raise ClientError("the connection is closed", remedy="deploy inside the `with` block")
-        _check_texts(folder=_convert_path(folder), name=name)
+        _check_texts(folder=_convert_path(folder), name=name, preview=preview)
         switches = {"prune": prune, "dry_run": dry_run, "allow_database_change": allow_database_change}
         switches |= {"allow_empty": allow_empty, "allow_older": allow_older, "allow_local": allow_local}
         _check_options(timeout, **switches)
@@ -98,9 +99,11 @@ class Cluster:
             with advise_commands(), contextlib.closing(frontend.building) as building:
                 consent = Consent.from_options(given)
                 request = _make_request(start, files, name, variables or {})
-                project = load_project_with_variables(
-                    lambda: client, partial(_find_files, request, start, findings), findings
-                )
+                find_files = partial(_find_files, request, start, findings)
+                if preview:
+                    project = load_branch(client, find_files(None), preview, variables or {}, findings)
+                else:
+                    project = load_project_with_variables(lambda: client, find_files, findings)
                 desired, origin = prepare_project(client, project, building)
                 _refuse_unused(variables or {}, project.request)
                 frontend.line("\n".join([f"Stack {desired.name} on {self._manager}", *format_origin(origin)]))

@@ -10,6 +10,7 @@ from typing import Any
 
 from ..deploy.desired import EMPTY
 from ..resources.blobs import LARGEST
+from ..resources.previews import advise_variables
 from ..resources.stack import NAMESPACE
 from ..rules.pages import decode_page
 from .nodes import Node, suggest_word
@@ -164,7 +165,8 @@ class Objects:
         if entry["environment"]:
             value = self.project.request.variables.get(entry.get("environment"))
             if value is None:
-                raise entry["environment"].make_error(f"{entry.get('environment')} is not set")
+                advice = f". {advise_variables(self.project.preview)}" if self.project.preview else ""
+                raise entry["environment"].make_error(f"{entry.get('environment')} is not set{advice}")
             return value.encode(errors="surrogateescape")
         if entry.get("content") is not None:
             return str(entry.get("content")).encode(errors="surrogateescape")

@@ -11,6 +11,7 @@ import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
+from ..resources.previews import PreviewTarget
 from . import stored
 from . import variables as env
 from .env_files import EnvFiles, EnvOrigins
@@ -47,6 +48,7 @@ class Project:
     env_origins: Mapping[str, EnvOrigins] = field(default_factory=dict)  # by service
     stand_ins: Mapping[str, StandIn] = field(default_factory=dict)  # by absolute path
     triggers: Mapping[str, Node] = field(default_factory=dict)  # of the services that the files have under `jobs`
+    preview: PreviewTarget | None = None
 
     def read_sent_file(self, path: Node) -> bytes:
         """Return what tasks get for the file that a value names. Raises ComposeError."""

@@ -43,6 +43,8 @@ class Translation:
 
 def translate_project(project: Project, recall: Recall = recall_nothing) -> Translation:
     """Translate a project. Raises ComposeError with all errors that it found."""
+    if project.preview and not project.preview["exists"]:  # an access key may not ask about its stack yet
+        recall = recall_nothing
     with stored.mask_stored_values(project.request, project.findings):
         return _translate_unmasked_project(project, recall)
 
@@ -97,6 +99,8 @@ def _translate_unmasked_project(project: Project, recall: Recall) -> Translation
                 it for name, node in services.items() for it in find_stray_paths(to_cluster_name(name), node, project)
             ],
         )
+    if project.preview:
+        desired["preview"] = project.preview
     builds = {build.digest: build for build in built.values()}
     builds.update({digest: Build(digest, [], content) for digest, content in local.images.values()})
     return Translation(desired, objects.contents, builds)

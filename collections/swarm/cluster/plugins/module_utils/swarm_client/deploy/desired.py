@@ -8,6 +8,7 @@ from typing import Any, NotRequired, TypedDict
 
 from ..api.answers import Json
 from ..resources.origins import Origin, limit_origin
+from ..resources.previews import PreviewTarget
 from ..resources.registry_logins import LoginOptions
 
 STARTED = "running"
@@ -185,6 +186,7 @@ class Desired:
     variables: VariableFacts = field(default_factory=VariableFacts, repr=False)
     stack_file: bool = False  # it means what it means to `docker stack deploy`
     named: list[str] = field(default_factory=list)  # the only services that may change; see selection.py
+    preview: PreviewTarget | None = None
     whole: Desired | None = field(default=None, repr=False)  # the project, if this is only a part of it
 
     def to_full_name(self, short: str) -> str:
@@ -238,4 +240,5 @@ def assemble_options(given: Mapping[str, Any], desired: Desired, origin: Origin,
         origin=limit_origin(origin, desired.named),
         logins=LoginOptions(use_docker=not given.get("no_registry_auth")),
     )
-    return replace(options, **own)
+    options = replace(options, **own)
+    return replace(options, prune=True) if desired.preview and not desired.named else options

@@ -218,7 +218,9 @@ def _resolve_image(services: Services, desired: Desired, short: str, state: Stat
     if step["build"]:
         built = state.built.get(step["build"]) or {}
         own = f"{name_repository(desired.name)}:{step['build']}"
-        reference = choose_reference(own, declared, built["Id"], old, options) if built else ""
+        reference = (
+            choose_reference(own, own if desired.preview else declared, built["Id"], old, options) if built else ""
+        )
         return Image(reference, platforms.find_build_platforms(step["build"], desired, state))
     is_same = old == declared if "@" in declared else image_name(old) == image_name(declared)
     pin = patch.Plan({"Labels": labels_of(current or {})}, after={} if is_same else {"image": declared})

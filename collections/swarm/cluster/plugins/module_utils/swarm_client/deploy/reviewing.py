@@ -24,6 +24,7 @@ from .checks import (
     machine,
     neighbours,
     ownership,
+    previews,
     uploads,
     variables,
 )
@@ -97,7 +98,8 @@ def _run_checks(review: Review) -> Iterator[Finding]:
         return
     if state.manager:
         yield from databases.check_databases(review.services, state, plan, desired.prefix_place)
-    yield from ancestry.check_ancestry(state, plan, options.origin)
+    yield from previews.check_preview(desired, options) if desired.preview else ()
+    yield from ancestry.check_ancestry(state, plan, options.origin, may_diverge=bool(desired.preview))
     yield from emptied.check_emptied(desired, state, plan, options.origin)
     yield from uploads.check_deployment(desired, state, options.origin)
     read_kept = partial(history.read_deployed_services, review.client)

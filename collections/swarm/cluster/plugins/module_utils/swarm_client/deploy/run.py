@@ -7,6 +7,7 @@ is kept outside the cluster, so the next run continues an interrupted one. The p
 from __future__ import annotations
 
 import contextlib
+import os
 import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field, replace
@@ -22,6 +23,7 @@ from ..api.waits import explain_wait
 from ..resources import history, logs, repositories, volumes
 from ..resources.origins import Lineage, Origin
 from ..resources.patch import labels_of
+from ..resources.previews import find_setup
 from ..resources.routes import HOST_LABEL, read_routes
 from ..resources.service import Services
 from ..resources.stack_variables import VariablesChanged, digest_variables, read_variables
@@ -40,6 +42,7 @@ from .image.images import Builder, BuiltImages, collect_image_ids
 from .image.spares import await_spares
 from .moving.move import Move
 from .moving.planning import plan_with_move
+from .previews import PreviewSteps
 from .progress import FAILED, READY, RETURNED, UP, Status
 from .reading import read_state
 from .returning import FailedRelease, plan_proxy_restart
@@ -88,6 +91,7 @@ class Outcome:
     backups: list[Json] = field(default_factory=list)  # as in the history
     is_first: bool = False  # the history has no earlier success
     allowed: list[Finding] = field(default_factory=list)  # also those of earlier plans
+    preview: Json = field(default_factory=dict)  # as the API has it
 
     @property
     def findings(self) -> list[Finding]:
@@ -108,9 +112,12 @@ class Deployment:
         self._has_pulled = False  # the plan has not read those images
         self._recorder: history.Recorder | None = None
         self._move: Move | None = None  # that of the last plan
+        self._preview = PreviewSteps(client, desired, desired.preview) if desired.preview else None
 
     def preview(self) -> Plan:
         """Return the checked plan. It changes nothing and takes no lock."""
+        if self._preview and self._preview.is_new:
+            return self._plan_new_preview(self._preview)
         if self._access.ask("/swarm"):
             self._require_same_variables()
         plan = self._takeover.repeat_step(self._make_checked_plan, self._images.forget_all)[1]
@@ -119,9 +126,22 @@ class Deployment:
             self.outcome.warnings += read_route_warnings(self._client, plan, unchanged)
         return plan
 
+    def _plan_new_preview(self, steps: PreviewSteps) -> Plan:
+        """Plan as for a cluster that does not exist yet. The real one knows no such stack until it is created."""
+        if self._access.ask("/swarm") and find_setup(self._client, steps.project):  # check mode may lack both
+            steps.request(dry_run=True)
+        options = replace(self._options, lenient=True, uses_key=False)
+        offline = Deployment(Client(os.devnull), self._desired, options, self._consent)
+        offline.outcome = self.outcome
+        self.outcome.warnings.append("the cluster checks the services of a new preview only when it is deployed")
+        return offline._make_checked_plan()[1]
+
     def run(self, frontend: Frontend, tell: Tell = ignore) -> None:
         """Deploy, and wait as the options say. `tell` gets a line for each long wait that is not a service's."""
-        with hold_lock(self._client, self._desired.name, self._options.timeout, frontend.show_lock_holder) as lock:
+        with (
+            self._preview.hold_preview() if self._preview else contextlib.nullcontext(),
+            hold_lock(self._client, self._desired.name, self._options.timeout, frontend.show_lock_holder) as lock,
+        ):
             self._require_same_variables()
             state, plan = self._takeover.repeat_step(
                 lambda: self._plan_and_pull(frontend, tell), self._images.forget_all
@@ -155,6 +175,7 @@ class Deployment:
                             lines += folder_reading.describe_folder_versions(self._client, self._desired, state)
                         raise ClientError("\n".join(lines)) from None
                 self.outcome.addresses = rollout.addresses
+            self.outcome.preview = self._preview.found if self._preview else {}
             if late_error:
                 raise late_error
 
@@ -220,13 +241,17 @@ class Deployment:
 
         def build_images() -> tuple[State, Plan]:
             builds = [change for change in plan.changes if isinstance(change, BuildImage)]
+            seeding = self._preview if self._preview and self._preview.start_seeding() else None
             self._images.build(
                 limit_builder(frontend.build_image, self._client, state.build_node, self.outcome.warnings), tell
             )
             self.outcome.done += [change for change in builds if change not in self.outcome.done]
-            if not self._pull_unread_images(state, plan, tell) and not builds and not self._has_pulled:
+            if seeding:
+                seeding.await_seeding(tell)
+            if not (self._pull_unread_images(state, plan, tell) or builds or self._has_pulled or seeding):
                 return state, plan
             new_state, new_plan = self._make_checked_plan()
+            self.outcome.warnings += seeding.warn_of_empty_volumes(new_plan) if seeding else []
             frontend.show_plan(new_plan)
             return new_state, new_plan
 

@@ -4,23 +4,26 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from functools import partial
 
 from ..api.client import Client
 from ..api.errors import ClientError
 from ..compose.finding import Recall
 from ..compose.nodes import ComposeError, Findings
-from ..compose.project import Project, load_project, to_stack_name
+from ..compose.previews import load_preview
+from ..compose.project import Project, load_project, read_outline, to_stack_name
 from ..compose.request import Request
 from ..compose.translation import translate_project
 from ..deploy.desired import Desired
 from ..deploy.reading import recall_folders
 from ..deploy.state import make_stack_filter
+from ..resources import previews
 from ..resources.history import read_history
 from ..resources.origins import Origin
 from ..resources.stack_variables import list_variables, read_variables
 from ..resources.volumes import read_feature_level
+from ..rules.preview_names import name_set
 from .building import Building
 from .origin import read_origin
 
@@ -55,6 +58,13 @@ def load_project_with_variables(
     if unset and not request.stored:
         findings.warnings += _warn_of_other_stacks(find_client(), project.name, unset)
     return project
+
+
+def load_branch(client: Client, request: Request, branch: str, given: Mapping[str, str], findings: Findings) -> Project:
+    """Load a project as the preview of a branch. `given` are variables that the caller has named."""
+    project = read_outline(request)[0]
+    target = previews.choose_target(previews.require_setup(client, project), branch)
+    return load_preview(request, target, read_variables(client, name_set(project)), given, findings)
 
 
 def _warn_of_other_stacks(client: Client, stack: str, unset: set[str]) -> list[str]:

@@ -39,8 +39,10 @@ def is_new_commit(origin: Origin, state: State) -> bool:
     return completes or origin.commit_id not in ("", running.commit_id)
 
 
-def check_ancestry(state: State, plan: Plan, origin: Origin) -> Iterator[Finding]:
-    """Yield each running commit that the new commit lacks. One on another line of development is only a warning."""
+def check_ancestry(state: State, plan: Plan, origin: Origin, may_diverge: bool = False) -> Iterator[Finding]:
+    """Yield each running commit that the new commit lacks. One on another line of development is only a warning.
+
+    With `may_diverge`, as for a branch that gets rebased, only a step back counts."""
     running, ours = find_running_entry(state), origin.commit_id
     if not ours or not repositories.is_same(origin, state.history):
         return
@@ -54,7 +56,8 @@ def check_ancestry(state: State, plan: Plan, origin: Origin) -> Iterator[Finding
         yield Finding(OLDER, later, fact).to_warning()
     entries = [find_running_entry(state, short) for short, change in plan.services.items() if change.current]
     for entry in {entry.commit_id: entry for entry in (*entries, running)}.values():
-        yield from _compare_commit(commit, entry, state, origin)
+        if not may_diverge or commit.precedes(entry.commit_id) or commit.is_older_than(entry.commit_id):
+            yield from _compare_commit(commit, entry, state, origin)
 
 
 def _compare_commit(commit: _Commit, running: Entry, state: State, origin: Origin) -> Iterator[Finding]:

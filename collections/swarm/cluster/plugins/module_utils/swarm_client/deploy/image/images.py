@@ -93,6 +93,7 @@ class BuiltImages:
         self._client = client
         self._engine = Client(options.builder_socket) if options.builder_socket else client  # where the builds are
         self._is_local = options.builder == LOCAL
+        self._gives_names = not self._is_local and not desired.preview  # the declared names are production's
         self._stack = desired.name
         self._repository = name_repository(desired.name)
         self._options = options
@@ -185,7 +186,7 @@ class BuiltImages:
     def _name_build(self, digest: str) -> bool:
         """Give a build its declared names. Returns whether it lacked one."""
         image = self.found[digest]
-        names = map(image_name, self._builds[digest]["tags"] if "RepoTags" in image and not self._is_local else ())
+        names = map(image_name, self._builds[digest]["tags"] if "RepoTags" in image and self._gives_names else ())
         lacking = [name for name in names if name not in image["RepoTags"]]
         for name in lacking:
             former = self._former[name] = self._inspect_image(name)

@@ -1,0 +1,170 @@
+"""Confines previews, whoever writes to them, and keeps other stacks away from what a preview's end deletes.
+
+A preview gets what a key without any grant gets (fields.py), and less. Unlike other stacks, it keeps no privilege.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from swarm_agent.model import limits
+from swarm_agent.model.errors import Forbidden
+from swarm_agent.model.objects import Config, Network, Secret, Service
+from swarm_agent.model.routing import routes
+from swarm_agent.model.specs import ResourceRequirements, Resources, ServiceSpec
+from swarm_agent.model.stack.previews import Preview, PreviewSettings, PreviewSetup
+from swarm_agent.model.volume import volume_labels
+from swarm_agent.model.volume.volumes import Volume
+from swarm_agent.store.view import Reader
+from swarm_client.rules import preview_names as names
+from swarm_client.rules.words import format_size
+
+from .fields import Declared, privileges
+from .ownership import Owners, declared_for, stack_of, volume_mounts
+from .privileges import is_root
+
+ALLOWABLE = ("capability", "config", "secret", "service", "sysctl", "ulimit")
+"""The privileges that a set-up can give. The others lead to a host, or to another stack's data or traffic."""
+
+_MOST = {
+    Service: limits.PREVIEW_SERVICES,
+    Network: limits.PREVIEW_NETWORKS,
+    Secret: limits.PREVIEW_OBJECTS,
+    Config: limits.PREVIEW_OBJECTS,
+}
+
+Breaches = Iterator[tuple[str, str]]
+"""The field of the spec, and the cause."""
+
+
+def is_allowable(entry: str) -> bool:
+    return entry.partition("=")[0] in ALLOWABLE and not is_root(entry)
+
+
+def find_setup(view: Reader, name: str) -> PreviewSetup | None:
+    """Return the set-up that reserves this name of a stack or an object."""
+    project, separator, _ = name.lower().partition(names.SEPARATOR)
+    return view.get(PreviewSetup, project) if separator else None
+
+
+def find_set(view: Reader, stack: str) -> PreviewSetup | None:
+    """Return the set-up whose previews this name stands for."""
+    project = stack.removesuffix(names.SET_SUFFIX)
+    return view.get(PreviewSetup, project) if project != stack else None
+
+
+def locate_variables(view: Reader, stack: str) -> str:
+    """Return the name under which a stack's variables are stored."""
+    setup = find_setup(view, stack)
+    return names.name_set(setup.id) if setup is not None else stack
+
+
+def is_discarded(view: Reader, volume: Volume) -> bool:
+    """Return whether the volume belongs to a preview that was removed."""
+    preview = view.get(Preview, names.read_stack(volume.name))
+    return preview is not None and preview.is_removed and stack_of(view, volume) == preview.id
+
+
+def require_open(view: Reader, stack: str) -> Preview | None:
+    """Return a stack's preview, or None for an ordinary stack. Raises Forbidden for any other reserved name."""
+    setup, preview = find_setup(view, stack) or find_set(view, stack), view.get(Preview, stack)
+    if setup is not None and (preview is None or preview.is_removed):
+        raise Forbidden(
+            f"the name {stack} is reserved for the previews of {setup.id}, and there is no such preview",
+            remedy=f"create one with `swarm -p {setup.id} deploy --preview BRANCH`",
+        )
+    return preview
+
+
+def check_write(view: Reader, new: Declared, old: Declared | None = None) -> None:
+    """Raise Forbidden unless the object may be stored. `old` is the one that it replaces."""
+    if not view.count(PreviewSetup):
+        return
+    stack = stack_of(view, new)
+    preview, setup = require_open(view, stack), find_setup(view, stack)
+    if preview is None or setup is None:
+        for name in _list_names(view, new):
+            if (reserving := find_setup(view, name)) is not None:
+                raise Forbidden(f"the name {name} is reserved for the previews of {reserving.id}, which expire")
+        return
+    breaches = list(_check_object(view, preview, setup.settings, new, old))
+    if isinstance(new, Service):
+        earlier_limit = _read_memory(old.spec) if isinstance(old, Service) else 0  # the setting may be lower by now
+        breaches += _check_size(new.spec, max(setup.settings.memory, earlier_limit))
+        breaches += [*_check_volumes(view, stack, new.spec), *_check_traffic(preview, new.spec)]
+    if breaches:
+        refusal = Forbidden(f"not allowed in a preview: {'; '.join(dict.fromkeys(cause for _, cause in breaches))}")
+        refusal.part = breaches[0][0]
+        raise refusal
+
+
+def _list_names(view: Reader, obj: Declared) -> Iterator[str]:
+    """Yield the names of an object and of what it uses."""
+    yield obj.spec.name
+    if isinstance(obj, Service):
+        template = obj.spec.task_template
+        yield from (it.source for it in volume_mounts(obj.spec))
+        yield from (it.secret_name for it in template.container.secrets)
+        yield from (it.config_name for it in template.container.configs)
+        networks = (view.get(Network, it.target) for it in (*template.networks, *obj.spec.networks))
+        yield from (it.spec.name for it in networks if it is not None)
+
+
+def _check_object(
+    view: Reader, preview: Preview, settings: PreviewSettings, new: Declared, old: Declared | None
+) -> Breaches:
+    for needed in privileges(Owners(view), new):
+        if not needed.is_allowed_by(settings.allow):
+            advice = f" (an administrator can run `swarm preview set {preview.project} --allow {needed.grant}`)"
+            yield needed.part, needed.cause + (advice if is_allowable(needed.grant) else "")
+    if old is None:
+        count = 1 + sum(stack_of(view, it) == preview.id for it in view.all(type(new)))
+        if count > _MOST[type(new)].most:
+            yield "", limits.refusal(_MOST[type(new)], count)
+
+
+def _read_memory(spec: ServiceSpec) -> int:
+    resources = spec.task_template.resources
+    return resources.limits.memory_bytes if resources is not None and resources.limits is not None else 0
+
+
+def _check_size(spec: ServiceSpec, memory: int) -> Breaches:
+    mode, resources = spec.mode, spec.task_template.resources or ResourceRequirements()
+    counts = [mode.replicated.replicas] if mode.replicated is not None else []
+    if mode.replicated_job is not None:
+        counts += [mode.replicated_job.max_concurrent, mode.replicated_job.total_completions]
+    if mode.global_ is not None or mode.global_job is not None or any((count or 0) > 1 for count in counts):
+        yield "Mode", "the service has more than one replica"
+    if not 0 < _read_memory(spec) <= memory or resources.swap_bytes:
+        yield "Resources", f"the service may use more than {format_size(memory, binary=True)} of memory"
+    if resources.reservations not in (None, Resources()):
+        yield "Resources", "the service reserves resources"
+    if spec.task_template.container.oom_score_adj != names.OOM_SCORE:
+        yield "OomScoreAdj", f"the service's oom_score_adj is not {names.OOM_SCORE}"
+
+
+def _check_volumes(view: Reader, stack: str, spec: ServiceSpec) -> Breaches:
+    """The removal finds only managed volumes with the preview's name and label."""
+    managed = volume_labels.local_mounts(spec.task_template) if volume_labels.is_managed(spec.labels) else []
+    volumes = {it.name for it in view.all(Volume) if stack_of(view, it) == stack}
+    for mount in volume_mounts(spec):
+        name = volume_labels.name_of(mount, spec.name, 1)
+        if mount not in managed or declared_for(mount) != stack or names.read_stack(name) != stack:
+            yield "Mounts", f"volume {mount.source} is not a managed volume of the preview"
+        elif name not in volumes and len(volumes) >= limits.PREVIEW_OBJECTS.most:
+            yield "Mounts", limits.refusal(limits.PREVIEW_OBJECTS, limits.PREVIEW_OBJECTS.most + 1)
+        volumes.add(name)
+
+
+def _check_traffic(preview: Preview, spec: ServiceSpec) -> Breaches:
+    if spec.endpoint_spec is not None and spec.endpoint_spec.ports:
+        yield "Ports", "the service publishes a port"
+    for label in (*spec.labels, *spec.task_template.container.labels):
+        if not names.is_wanted_label(label):
+            yield label, f"the service has the label {label}"
+    wanted = routes.routing(spec.labels)
+    for route in wanted.routes if wanted is not None else ():
+        for host in (it for it in route.hosts if it not in preview.hosts):
+            yield routes.HOST, f"the name {host} is not one of the preview's"
+        if names.ROBOTS not in route.rules.headers:
+            yield routes.HOST, f"a route lacks the header {': '.join(names.ROBOTS)}"

@@ -1,0 +1,100 @@
+"""The API calls of previews. model/stack/previews.py lists them.
+
+They use the whole store, because they write what no key may write itself. So each checks the key's project.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+from swarm_agent.access.calls import require_stack
+from swarm_agent.manager.predicates import node_is_lost
+from swarm_agent.manager.previews import opening, removal, seeding, setups
+from swarm_agent.model.errors import Conflict, NotFound
+from swarm_agent.model.stack.previews import Preview, PreviewRequest, PreviewSettings, PreviewSetup
+from swarm_agent.status.previews import list_urls
+from swarm_agent.store.tx import Tx
+from swarm_agent.store.view import Reader
+from swarm_client.rules.preview_names import SEPARATOR, name_set
+
+from .context import Context
+from .message import Response, json_response
+from .objects import RNG
+
+
+async def list_setups(context: Context) -> Response:
+    view, found = await context.manager.store.read(), []
+    for setup in sorted(view.all(PreviewSetup), key=lambda it: it.id):
+        if context.key is None or name_set(setup.id) in context.key.grant.stacks:
+            previews = [_describe_preview(view, it) for it in view.find(Preview, project=setup.id)]
+            found.append({"Project": setup.id, "Settings": setup.settings, "Previews": previews})
+    return json_response(found)
+
+
+async def store_setup(context: Context) -> Response:
+    wanted = context.request.json(PreviewSettings)
+
+    def store(tx: Tx) -> object:
+        settings, warnings = setups.store_setup(tx, context.term, wanted).settings, []
+        try:
+            seeding.choose_backups(tx, settings.seed)
+        except Conflict as error:
+            warnings.append(f"no preview can be created yet: {error}")
+        keys = sorted(key.name for key in setups.list_keys(tx, context.term))
+        return {"Settings": settings, "Keys": keys, "Warnings": warnings}
+
+    return await _write(context, context.term, store)
+
+
+async def remove_setup(context: Context) -> Response:
+    return await _write(context, context.term, lambda tx: setups.remove_setup(tx, context.term))
+
+
+async def open_preview(context: Context) -> Response:
+    request = context.request.json(PreviewRequest)
+    return await _write(context, request.project, lambda tx: _describe_preview(tx, opening.open_preview(tx, request)))
+
+
+async def seed_preview(context: Context) -> Response:
+    def advance(tx: Tx) -> object:
+        preview = tx.get(Preview, context.term)
+        if preview is None or preview.is_removed:
+            raise NotFound(f"there is no preview {context.term:.100}")
+        preview, errors = seeding.advance_seeding(tx, preview, RNG)
+        if context.key is not None:  # an error may name the seed's repository
+            errors = dict.fromkeys(errors, "an administrator who deploys the preview sees the cause")
+        return _describe_preview(tx, preview) | {"Errors": errors}
+
+    return await _write(context, context.term.partition(SEPARATOR)[0], advance)
+
+
+async def remove_preview(context: Context) -> Response:
+    project = context.term.partition(SEPARATOR)[0]
+    return await _write(context, project, lambda tx: removal.begin_removal(tx, context.term, RNG))
+
+
+async def _write(context: Context, project: str, change: Callable[[Tx], object]) -> Response:
+    if context.key is not None:
+        require_stack(context.key, name_set(project))
+    store = context.manager.store
+    if context.request.strict_flag("dry-run"):
+        await store.read()
+        return json_response(change(store.draft()) or {})
+    return json_response(await store.update(change) or {})
+
+
+def _describe_preview(view: Reader, preview: Preview) -> dict[str, Any]:
+    holders = removal.list_holders(view, preview.id) if preview.is_removed else []
+    return {
+        "Project": preview.project,
+        "Branch": preview.branch,
+        "Stack": preview.id,
+        "Host": preview.host,
+        "URLs": list_urls(view, preview),
+        "ExpiresAt": preview.expires_at,
+        "IsSeeded": preview.is_seeded,
+        "Seeded": {name: copy.backup_time for name, copy in preview.copies.items()},
+        "IsRemoved": preview.is_removed,
+        "WaitsFor": {node.display_name: "down" if node_is_lost(node) else "up" for node in holders},
+    }

@@ -1,0 +1,1 @@
+"""Previews on the leader: their set-up, creation, data and end. access/previews.py confines them."""

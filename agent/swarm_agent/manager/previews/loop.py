@@ -1,0 +1,75 @@
+"""Counts down the lifetimes of previews, and finishes their removal.
+
+It counts by the event loop's clock, which is never set. Time without a leader does not count, and a new leader loses
+at most one STEP, so a preview may end late but never early.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import random
+from functools import partial
+
+from msgspec.structs import replace
+
+from swarm_agent.manager.reconcile.single_loop import SingleLoop
+from swarm_agent.model.objects import Config
+from swarm_agent.model.stack.previews import Preview, PreviewSetup
+from swarm_agent.store.store import Store
+from swarm_agent.store.tx import Tx
+from swarm_client.rules.locks import name_lock
+
+from . import removal
+
+log = logging.getLogger(__name__)
+
+PERIOD, REMOVAL_PERIOD = 5.0, 1.0  # seconds between passes
+STEP = 600  # seconds between two writes of a preview's remaining time
+LOCK_SILENCE = 30  # seconds after which a lock's holder counts as dead
+
+
+class PreviewLoop(SingleLoop):
+    """Runs on the leader."""
+
+    NAME = "previews"
+    KINDS = (Preview, PreviewSetup)
+
+    def __init__(self, store: Store, *, rng: random.Random) -> None:
+        super().__init__(store)
+        self._rng = rng
+        self._since: dict[object, float] = {}  # when a preview was first seen with its version and that of its lock
+
+    async def reconcile(self) -> None:
+        view, now = self._store.view(), asyncio.get_running_loop().time()
+        previews, since = view.all(Preview), {}
+        for preview in previews:
+            lock = view.by_name(Config, name_lock(preview.id))  # a running deployment keeps renewing it
+            state: object = preview.id, preview.version.index, lock and lock.version.index
+            since[state] = self._since.get(state, now)
+            idle = int(now - since[state])
+            if preview.is_removed:
+                await self._store.update(partial(removal.finish_removal, stack=preview.id, rng=self._rng))
+            elif idle >= max(min(STEP, preview.seconds_left), LOCK_SILENCE):
+                await self._store.update(partial(self._count_down, preview, idle))
+        self._since = since
+        if setups := view.all(PreviewSetup):
+            await self._store.update(_repair_stamps)
+        self.every = REMOVAL_PERIOD if any(it.is_removed for it in previews) else PERIOD if setups else None
+
+    def _count_down(self, preview: Preview, seconds: int, tx: Tx) -> None:
+        if tx.get(Preview, preview.id) != preview:  # a deployment has just renewed it
+            return
+        if seconds < preview.seconds_left:
+            tx.update(replace(preview, seconds_left=preview.seconds_left - seconds))
+        else:
+            log.info("preview %s has expired; removing it", preview.id)
+            removal.begin_removal(tx, preview.id, self._rng)
+
+
+def _repair_stamps(tx: Tx) -> None:
+    """A name that was counted while the clock was ahead must not use the budget for more than a week."""
+    for setup in tx.all(PreviewSetup):
+        certified = {host: min(at, tx.now) for host, at in setup.certified.items()}
+        if certified != setup.certified:
+            tx.update(replace(setup, certified=certified))

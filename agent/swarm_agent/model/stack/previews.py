@@ -1,0 +1,76 @@
+"""Previews: stacks that run a branch of a project for some days (docs/reference/previews.md).
+
+    GET    /swarm-agent/v1/previews                            the set-ups, each with its previews
+    POST   /swarm-agent/v1/previews?dry-run                    PreviewRequest; creates or renews one
+    POST   /swarm-agent/v1/previews/STACK/seed                 restores what is missing; repeat it until IsSeeded
+    DELETE /swarm-agent/v1/previews/STACK
+    POST   /swarm-agent/v1/preview-setups/PROJECT?dry-run      PreviewSettings
+    DELETE /swarm-agent/v1/preview-setups/PROJECT?dry-run
+
+Only a `Preview` record makes a stack a preview. No label and no name does.
+"""
+
+from __future__ import annotations
+
+from typing import ClassVar
+
+from swarm_agent.model.base import Object, always
+from swarm_agent.model.objects import Stored
+from swarm_agent.model.times import SECOND, parse_rfc3339, rfc3339
+
+
+class PreviewSettings(Object, frozen=True):
+    """What an administrator decides for a project's previews."""
+
+    domain: str = always(str)
+    seed: str = always(str)  # a stack; "": previews start without data
+    limit: int = always(int)
+    lifetime: int = always(int)  # seconds after the last deployment
+    memory: int = always(int)  # bytes for each service
+    certificates: int = always(int)  # new names in a week
+    allow: list[str] = always(list)  # as in a Grant
+
+
+class PreviewSetup(Stored, frozen=True):
+    """Its id is the project. It reserves all names that begin with PROJECT--, and the stack PROJECT-previews."""
+
+    KIND: ClassVar[str] = "preview setup"
+
+    settings: PreviewSettings = always(PreviewSettings)
+    certified: dict[str, str] = {}  # when each name of the last week was counted against `certificates`
+
+
+class SeedCopy(Object, frozen=True):
+    """The restore of one of the seed's volumes."""
+
+    source: str
+    job: str
+    node_id: str
+    backup_job: str  # equal for the backups of one set
+    backup_time: str
+
+
+class Preview(Stored, frozen=True):
+    """Its id is its stack."""
+
+    KIND: ClassVar[str] = "preview"
+
+    project: str = ""
+    branch: str = ""
+    host: str = ""
+    hosts: list[str] = []  # the names that its routes may have: `host`, and names below it
+    seconds_left: int = 0  # at `updated_at`. The leader counts it down, so no wall clock can end a preview.
+    copies: dict[str, SeedCopy] = {}  # by its own volume
+    is_seeded: bool = False  # until then, it gets no empty volume; from then on, nothing is restored
+    is_removed: bool = False  # the record stays until all hosts have deleted their parts
+
+    @property
+    def expires_at(self) -> str:
+        return rfc3339(parse_rfc3339(self.updated_at) + self.seconds_left * SECOND)
+
+
+class PreviewRequest(Object, frozen=True):
+    project: str = ""
+    branch: str = ""
+    hosts: list[str] = []
+    must_exist: bool = False  # the deployment has begun earlier, and must not undo a removal

@@ -1,0 +1,126 @@
+"""`swarm preview`: sets up, lists and removes previews. `swarm deploy --preview BRANCH` creates them."""
+
+from __future__ import annotations
+
+import argparse
+
+from swarm_cli.arguments import Commands, add_format, add_group, add_timeout, add_verb
+from swarm_cli.output import Output
+from swarm_cli.questions import add_yes, ask_on_terminal
+from swarm_cli.session import Session
+from swarm_client.api import caller
+from swarm_client.api.answers import Json
+from swarm_client.api.errors import ClientError
+from swarm_client.api.waits import explain_wait
+from swarm_client.resources import previews
+from swarm_client.rules import preview_names as names
+from swarm_client.rules.values import SECOND, format_duration, format_size
+
+from .files import find_project
+from .stack import format_local_time
+
+_DAY = 24 * 3600
+
+
+def add_commands(commands: Commands) -> None:
+    verbs = add_group(commands, "preview", "run a copy of the project for each branch")
+    setting = add_verb(verbs, "set", set_up, "allow previews of a project, or change their settings")
+    setting.add_argument("--domain", help="previews get names below it, such as preview.example.com")
+    seeds = setting.add_mutually_exclusive_group()
+    seeds.add_argument("--seed", metavar="STACK", help="new previews start with this stack's newest backups")
+    seeds.add_argument("--no-seed", dest="seed", action="store_const", const="", help="new previews start empty")
+    for name, value, summary in (
+        ("limit", "NUMBER", "how many previews may exist"),
+        ("lifetime", "DURATION", "how long a preview outlasts its last deployment"),
+        ("memory", "SIZE", "the memory limit of each service"),
+        ("certificates", "NUMBER", "new host names in seven days"),
+    ):
+        default = previews.DEFAULTS[name]
+        setting.add_argument(f"--{name}", type=type(default), metavar=value, help=f"{summary} (at first: {default})")
+    for flag, summary in (("--allow", "give previews this privilege"), ("--deny", "take it back")):
+        setting.add_argument(flag, action="append", default=[], metavar="KIND=VALUE", help=summary)
+    add_format(add_verb(verbs, "ls", list_previews, "list the previews with their addresses and end dates"))
+    removing = add_verb(verbs, "rm", remove_preview, "remove a preview with its data")
+    removing.add_argument("name", metavar="BRANCH")
+    add_yes(removing)
+    add_timeout(removing, "the hosts")
+    for parser in (setting, add_verb(verbs, "off", turn_off, "remove a project's settings for previews")):
+        parser.add_argument("name", metavar="PROJECT", help="the project's name, as its files give it")
+
+
+def set_up(session: Session, options: argparse.Namespace, output: Output) -> None:
+    """Allow previews of a project, and print their settings. A setting that you leave out stays as it is.
+
+    swarm preview set shop --domain preview.example.com --seed shop-staging
+    """
+    project, given = options.name, previews.build_settings(vars(options))
+    caller.require_administrator(session.client, "`swarm preview set`")
+    setup = previews.find_setup(session.client, project)
+    if setup is None and options.domain is None:
+        raise ClientError(f"previews are not set up for {project}", remedy="give them a domain with --domain")
+    before = setup["Settings"] if setup else previews.build_settings(previews.DEFAULTS)
+    for entry in (it for it in options.deny if it not in before["Allow"]):
+        raise ClientError(f"the previews do not have {entry}, but {', '.join(before['Allow']) or 'no privilege'}")
+    allow = [it for it in (*before["Allow"], *options.allow) if it not in options.deny]
+    stored = previews.store_setup(session.client, project, before | given | {"Allow": allow})
+    output.heading(f"Previews of {project} on {session.manager}")
+    output.diff(f"  {name:14}{text}" for name, text in _describe_settings(project, stored["Settings"]).items())
+    output.warn([*previews.describe_readers(project, stored), *stored["Warnings"]])
+
+
+def _describe_settings(project: str, settings: Json) -> dict[str, str]:
+    days, rest = divmod(settings["Lifetime"], _DAY)
+    lifetime = format_duration(settings["Lifetime"] * SECOND) if rest else f"{days}d"
+    return {
+        "names": f"BRANCH.{settings['Domain']}",
+        "seed": settings["Seed"] or "none; previews start without data",
+        "limit": str(settings["Limit"]),
+        "lifetime": f"{lifetime} after the last deployment",
+        "memory": f"{format_size(settings['Memory'])} for each service",
+        "certificates": f"{settings['Certificates']} in seven days",
+        "privileges": ", ".join(settings["Allow"]) or "none",
+        "variables": f"swarm -p {names.name_set(project)} env set NAME",
+        "access keys": f"swarm access add NAME --key FILE --role deploy --stack {names.name_set(project)}",
+    }
+
+
+def turn_off(session: Session, name: str, output: Output) -> None:
+    """Remove the settings of a project that has no previews left. Their stored variables stay."""
+    caller.require_administrator(session.client, "`swarm preview off`")
+    previews.require_setup(session.client, name)
+    previews.remove_setup(session.client, name)
+    output.line(f"Previews of {name} are off.")
+
+
+def list_previews(session: Session, project_name: str | None, form: str, output: Output) -> None:
+    """List the previews of all projects, or of the one that -p names."""
+    client = session.client
+    setups = [previews.require_setup(client, project_name)] if project_name else previews.list_setups(client)
+    found = [preview for setup in setups for preview in setup["Previews"]]
+    if form == "json":
+        output.json(found)
+    elif found:
+        rows = ((it["Project"], it["Branch"], it["Stack"], _describe_end(it), " ".join(it["URLs"])) for it in found)
+        output.table(("PROJECT", "BRANCH", "STACK", "ENDS", "URLS"), rows)
+    else:
+        projects = ", ".join(it["Project"] for it in setups) or "no project"
+        output.aside(f"There are no previews. They are set up for {projects}.")
+
+
+def _describe_end(preview: Json) -> str:
+    if not preview["IsRemoved"]:
+        return format_local_time(preview["ExpiresAt"])
+    return "removed" + "".join(f", waits for {host}" for host in preview["WaitsFor"])
+
+
+def remove_preview(session: Session, options: argparse.Namespace, output: Output) -> None:
+    """Remove a preview with its services, volumes, images, secrets and logs. It is no error if it has gone already."""
+    project, branch = find_project(options)[0], options.name
+    stack, others = names.name_stack(project, branch), previews.require_setup(session.client, project)["Previews"]
+    if all(it["Stack"] != stack for it in others):
+        output.warn([f"{project} has no preview {branch}; it has {', '.join(it['Branch'] for it in others) or 'none'}"])
+        return
+    ask_on_terminal(f"Remove preview {branch} of {project} with its data?", options.yes)
+    with explain_wait(output.line, "Waiting for the hosts."):
+        output.warn(previews.remove_preview(session.client, stack, options.timeout))
+    output.line(f"Removed preview {branch} of {project}.")

@@ -1,0 +1,180 @@
+"""Loads a project as a preview: with the previews' variables, and changed so that the managers accept it.
+
+Nothing here is trusted. What a preview must not have and cannot do without, such as a host's path, stays in the
+project, and the managers refuse it.
+"""
+
+from __future__ import annotations
+
+import errno
+import os
+import re
+from collections.abc import Mapping
+from dataclasses import replace
+from typing import Any
+
+from ..resources.previews import PreviewTarget, advise_variables
+from ..resources.stack_variables import Variables
+from ..resources.volumes import LABEL, MANAGED, SHARED
+from ..rules import preview_names as names
+from .nodes import ComposeError, Findings, Node
+from .project import Project, load_project
+from .request import CLUSTER, DOT_ENV, SHELL, Request
+
+_SCHEDULE = "swarm.job.cron"
+_DROPPED_KEYS = ("ports", "logging", "scale", "mem_limit", "mem_reservation", "memswap_limit")
+_DROPPED_ROUTE_LABEL = re.compile(rf"swarm\.http\..*(redirect_from|header\.{names.ROBOTS[0]})", re.IGNORECASE)
+_PATH_VARIABLES = ("PWD", "HOME")
+
+
+def load_preview(
+    request: Request, target: PreviewTarget, stored: Variables, given: Mapping[str, str], findings: Findings
+) -> Project:
+    """Load the files of a complete request. `given` are variables that the caller has named. Raises ComposeError."""
+    own = {
+        "SWARM_PREVIEW": target["branch"],
+        "SWARM_PREVIEW_HOST": target["host"],
+        "SWARM_PREVIEW_URL": f"https://{target['host']}",
+    }
+    try:
+        project = load_project(_isolate_request(request, target["stack"], stored, given, own), findings)
+    except ComposeError as error:
+        lacks_value = findings.needs_variable or DOT_ENV in str(error)
+        raise ComposeError(f"{error}\n{advise_variables(target)}" if lacks_value else str(error)) from None
+    asked = {blank["name"] for blank in findings.blanks}
+    asked.update(name for _key, it in project.document["services"].items() for name in _list_unset(it["environment"]))
+    if ignored := sorted(asked.intersection(request.variables).difference(project.request.variables)):
+        findings.warnings.append(f"the preview does not get {', '.join(ignored)}. {advise_variables(target)}")
+    services = dict(project.document["services"].items())
+    scheduled = [name for name, service in services.items() if _SCHEDULE in _read_labels(service)]
+    services = {name: service for name, service in services.items() if name not in scheduled}
+    hosts = _map_hosts(services, target["host"])
+    environment = own | _list_service_urls(services, hosts)
+    for name, service in services.items():
+        services[name] = _edit(
+            _confine_service(name, service, target, hosts),
+            environment=_edit(service["environment"], **environment),
+            depends_on=_edit(service["depends_on"], *scheduled),
+        )
+    document = _edit(project.document, services=services, **_own_objects(project.document, target))
+    notes = [f"{', '.join(scheduled)}: left out, because a preview has no schedules."] if scheduled else []
+    return replace(project, document=document, notes=[*project.notes, *notes], preview=target)
+
+
+def _list_unset(environment: Node) -> list[str]:
+    return [name for name, node in environment.items() if node.value is None]
+
+
+def _isolate_request(
+    request: Request, stack: str, stored: Variables, given: Mapping[str, str], own: Mapping[str, str]
+) -> Request:
+    """Return the request without the environment and without any `.env`, which may have production's values."""
+
+    def read(path: str) -> bytes:
+        if os.path.basename(path) == DOT_ENV:
+            raise FileNotFoundError(errno.ENOENT, "a preview never gets this file")
+        return request.files[path] if path in request.files else request.read(path)
+
+    def expand(value: str) -> str:
+        return re.sub(r"\$\{(\w+)\}", lambda found: own.get(found[1], found[0]), value)
+
+    named = {source: values for source, values in request.layers.items() if source not in (SHELL, CLUSTER, DOT_ENV)}
+    if any(os.path.basename(path) == DOT_ENV for source in named for path in source.split(", ")):
+        raise ComposeError(f"a preview never gets {DOT_ENV}; name only other env files")
+    paths = {name: value for name, value in request.layers[SHELL].items() if name in _PATH_VARIABLES}
+    local = {SHELL: {**paths, **given, **own}, **named}
+    opened = [path for path in request.opened if os.path.basename(path) != DOT_ENV]
+    isolated = replace(request, name=stack, read=read, files={}, opened=opened).apply_layers(local, {})
+    return isolated.apply_layers({**local, CLUSTER: {name: expand(it.value) for name, it in stored.items()}}, stored)
+
+
+def _edit(node: Node, /, *dropped: str, **changed: Any) -> Node:
+    """Return a mapping without some keys, and with new values for others."""
+    kept = {key: value for key, value in node.items() if key not in dropped}
+    return node.replace_value(kept | {key: node[key].wrap(value) for key, value in changed.items()})
+
+
+def _own_objects(document: Node, target: PreviewTarget) -> dict[str, dict[str, Node]]:
+    """Return the project's objects as the preview's own. An external secret or config has no content to copy."""
+    volumes = {}
+    for key, entry in document["volumes"].items():
+        external = entry.get("external")
+        volumes[key] = _edit(entry, "external", "driver", "driver_opts")
+        if fixed := external if isinstance(external, str) else entry.get("name") or (key if external else ""):
+            volumes[key] = _edit(volumes[key], name=names.rename_volume(fixed, target["seed"], target["stack"]))
+    networks = {}
+    for key, entry in document["networks"].items():
+        options = {name: node for name, node in entry["driver_opts"].items() if name == "encrypted"}
+        networks[key] = _edit(entry, "external", "name", "attachable", "ipam", driver_opts=options)
+    found = {"volumes": volumes, "networks": networks}
+    for kind in ("secrets", "configs"):
+        found[kind] = {key: it if it["external"] else _edit(it, "name") for key, it in document[kind].items()}
+    return found
+
+
+def _confine_service(name: str, service: Node, target: PreviewTarget, hosts: Mapping[str, str]) -> Node:
+    deploy, limits = service["deploy"], service["deploy"]["resources"]["limits"]
+    memories = (target["memory"], service.get("mem_limit", 0), limits.get("memory", 0))
+    labels = _read_labels(service)
+    added = {f"swarm.http.header.{names.ROBOTS[0]}": names.ROBOTS[1]} if "swarm.http.host" in labels else {}
+    if LABEL in labels or any(it.get("type", "volume") == "volume" and it["source"] for it in service["volumes"]):
+        added[LABEL] = SHARED if labels.get(LABEL) == SHARED else MANAGED
+    devices = deploy["resources"]["reservations"]["devices"]
+    deploy = _edit(
+        deploy,
+        mode=deploy.get("mode", "replicated").replace("global", "replicated"),
+        replicas=0 if 0 in (service.get("scale"), deploy.get("replicas")) else 1,
+        resources={
+            "limits": _edit(limits, memory=min(it for it in memories if it > 0)),
+            "reservations": {"devices": devices} if devices else {},
+        },
+        labels=_edit(_confine_labels(deploy["labels"], hosts), **added),
+    )
+    if service["build"].value is not None and not service["image"]:  # the name by which other builds know it
+        service = _edit(service, image=f"{target['project']}-{name}".lower())
+    plain_labels = _confine_labels(service["labels"], hosts)
+    return _edit(service, *_DROPPED_KEYS, deploy=deploy, labels=plain_labels, oom_score_adj=names.OOM_SCORE)
+
+
+def _read_labels(service: Node) -> dict[str, str]:
+    return {name: node.value or "" for it in (service, service["deploy"]) for name, node in it["labels"].items()}
+
+
+def _split_hosts(text: str) -> list[str]:
+    return [host.strip().lower() for host in text.split(",")]
+
+
+def _map_hosts(services: Mapping[str, Node], main: str) -> dict[str, str]:
+    """Return the preview's name for each of the project's. A route's further names would only cost certificates."""
+    labels = (pair for service in services.values() for pair in _read_labels(service).items())
+    lists = [_split_hosts(text) for label, text in labels if names.HOST_LABEL.fullmatch(label)]
+    firsts = sorted(dict.fromkeys(it[0] for it in lists), key=lambda host: host.removeprefix("www.").count("."))
+    found = {host: host for host in firsts if names.is_within(host, main)}
+    for host in (it for it in firsts if it not in found):
+        word = host.partition(".")[0].strip("*") or "any"
+        choices = (main, f"{word}.{main}", *(f"{word}{number + 2}.{main}" for number in range(len(firsts))))
+        found[host] = next(it for it in choices if it not in found.values())
+    return {host: found[first] for first, *others in lists for host in others} | found
+
+
+def _list_service_urls(services: Mapping[str, Node], hosts: Mapping[str, str]) -> dict[str, str]:
+    urls = {}
+    for name, service in services.items():
+        labels = _read_labels(service)
+        if "swarm.http.host" in labels:
+            host, path = hosts[_split_hosts(labels["swarm.http.host"])[0]], labels.get("swarm.http.path", "")
+            urls["SWARM_PREVIEW_URL_" + re.sub(r"\W", "_", name).upper()] = f"https://{host}{path.rstrip('/')}"
+    return urls
+
+
+def _confine_labels(labels: Node, hosts: Mapping[str, str]) -> Node:
+    kept = {}
+    for label, node in labels.items():
+        text = node.value or ""
+        if names.HOST_LABEL.fullmatch(label):
+            text = ",".join(dict.fromkeys(hosts.get(host, host) for host in _split_hosts(text)))
+        elif label.startswith("swarm.http."):  # a redirect, a sign-in page or a header
+            text = re.sub(r"(?<=https://)[\w.-]+", lambda found: hosts.get(found[0].lower(), found[0]), text)
+        if names.is_wanted_label(label) and label != LABEL and not _DROPPED_ROUTE_LABEL.fullmatch(label):
+            kept[label] = node.replace_value(text)
+    return labels.replace_value(kept)

@@ -1,0 +1,127 @@
+"""Sets up, lists and removes previews. `swarm preview` and the modules share this. The functions raise ClientError."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any, TypedDict
+
+from ..api import caller
+from ..api.answers import Json
+from ..api.client import Client, join_path
+from ..api.errors import ClientError
+from ..api.failover import write_once
+from ..api.polling import poll
+from ..rules import preview_names as names
+from ..rules.values import SECOND, duration, size
+from .volumes import require_release
+
+PATH, SETUPS = "/swarm-agent/v1/previews", "/swarm-agent/v1/preview-setups"
+LEVEL = 7
+DEFAULTS: Json = {"seed": "", "limit": 5, "lifetime": "7d", "memory": "512M", "certificates": 20, "allow": []}
+
+
+class PreviewTarget(TypedDict):
+    """The preview that a deployment is for, as plain data."""
+
+    project: str
+    branch: str
+    stack: str
+    host: str
+    seed: str
+    memory: int
+    exists: bool  # when the deployment began
+
+
+def list_setups(client: Client) -> list[Json]:
+    """Return each project's Settings and Previews."""
+    return list(client.find(PATH) or ())  # an older agent has none
+
+
+def find_setup(client: Client, project: str) -> Json | None:
+    """Return a project's Settings and Previews, or None."""
+    return next((it for it in list_setups(client) if it["Project"] == project), None)
+
+
+def require_setup(client: Client, project: str) -> Json:
+    """Return a project's Settings and Previews, or say why there are none."""
+    require_release(client, LEVEL, "a preview")
+    if (setup := find_setup(client, project)) is None:
+        caller.require_stack(client, names.name_set(project))
+        remedy = f"an administrator can run `swarm preview set {project} --domain DOMAIN` (swarm_preview in Ansible)"
+        raise ClientError(f"previews are not set up for {project}", remedy=remedy)
+    return setup
+
+
+def find_preview(client: Client, stack: str) -> Json | None:
+    """Return the preview that has this stack, also while it is being removed."""
+    return next((it for setup in list_setups(client) for it in setup["Previews"] if it["Stack"] == stack), None)
+
+
+def choose_target(setup: Json, branch: str) -> PreviewTarget:
+    """Return the names and limits of a branch's preview. One that exists keeps its host name. No I/O."""
+    project, settings = setup["Project"], setup["Settings"]
+    stack = names.name_stack(project, branch)
+    found = next((it for it in setup["Previews"] if it["Stack"] == stack and not it["IsRemoved"]), None)
+    return PreviewTarget(
+        project=project,
+        branch=branch,
+        stack=stack,
+        host=found["Host"] if found else f"{names.shorten_branch(project, branch)}.{settings['Domain']}",
+        seed=settings["Seed"],
+        memory=settings["Memory"],
+        exists=found is not None,
+    )
+
+
+def advise_variables(target: PreviewTarget) -> str:
+    """Return where a preview's variables come from."""
+    return (
+        "Previews read neither .env nor the environment: store their variables with "
+        f"`swarm -p {names.name_set(target['project'])} env set NAME`, or name a file with --env-file."
+    )
+
+
+def build_settings(given: Mapping[str, Any]) -> Json:
+    """Return the API's settings for the options that are not None. Raises ValueError."""
+    settings = {name.title(): given[name] for name in ("domain", *DEFAULTS) if given.get(name) is not None}
+    if "Lifetime" in settings:
+        settings["Lifetime"] = duration(settings["Lifetime"]) // SECOND
+    if "Memory" in settings:
+        settings["Memory"] = size(settings["Memory"])
+    return settings
+
+
+def store_setup(client: Client, project: str, settings: Json, dry_run: bool = False) -> Json:
+    """Replace a project's settings. Return the stored Settings, the access Keys for its previews, and Warnings."""
+    require_release(client, LEVEL, "a preview")
+    return dict(client.call("POST", join_path(SETUPS, project), {"dry-run": dry_run}, settings))
+
+
+def describe_readers(project: str, stored: Json) -> list[str]:
+    """Return who can read the seed's data. `stored` is the result of `store_setup`."""
+    seed, keys = stored["Settings"]["Seed"], ", ".join(stored["Keys"]) or "none yet"
+    text = (
+        f"the data of {seed} can be read by the access keys for {names.name_set(project)} ({keys}), by whoever can "
+        "push a branch that they deploy, and by the visitors of a preview as far as its code lets them"
+    )
+    return [text] if seed else []
+
+
+def remove_setup(client: Client, project: str, dry_run: bool = False) -> None:
+    """Remove the settings of a project that has no previews."""
+    client.call("DELETE", join_path(SETUPS, project), {"dry-run": dry_run})
+
+
+def remove_preview(client: Client, stack: str, timeout: float) -> list[str]:
+    """Remove a preview, and wait for the hosts that are up. Return a warning for each other one."""
+    write_once(lambda: client.delete(join_path(PATH, stack)))
+    for _waited in poll(timeout, 0.5):
+        found = find_preview(client, stack)
+        if found is None or not found["IsRemoved"]:
+            return []
+        hosts = found["WaitsFor"]
+        if set(hosts.values()) == {"down"}:
+            return [f"{host} is down; it deletes its part of {stack} when it returns" for host in hosts]
+    raise ClientError(
+        f"after {timeout:g} s, {', '.join(hosts) or 'the cluster'} still has a part of {stack}; the removal continues"
+    )

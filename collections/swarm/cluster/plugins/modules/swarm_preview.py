@@ -1,0 +1,145 @@
+#!/usr/bin/python
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""Declares a project's settings for previews."""
+
+from __future__ import annotations
+
+DOCUMENTATION = r"""
+module: swarm_preview
+short_description: Allow previews of a project
+description:
+  - Declares a project's settings for previews, as C(swarm preview set) does. An omitted option has its default.
+  - The option C(preview) of M(swarm.cluster.swarm_stack) deploys and removes the previews.
+  - Their stored variables and access keys are those of the stack C(PROJECT-previews).
+version_added: 0.9.0
+author:
+  - swarm.cluster contributors (@swarm-cluster)
+extends_documentation_fragment:
+  - swarm.cluster.attributes
+  - swarm.cluster.connection
+options:
+  project:
+    description:
+      - Name of the project.
+    type: str
+    required: true
+  state:
+    description:
+      - V(absent) fails while the project has previews, or access keys that deploy them.
+    type: str
+    choices: [present, absent]
+    default: present
+  domain:
+    description:
+      - Previews get names below this domain. Required for O(state=present).
+    type: str
+  seed:
+    description:
+      - New previews start with this stack's newest backups. Whoever deploys a preview can read that data.
+    type: str
+  limit:
+    description:
+      - How many previews may exist.
+    type: int
+    default: 5
+  lifetime:
+    description:
+      - How long a preview outlasts its last deployment.
+    type: str
+    default: 7d
+  memory:
+    description:
+      - The memory limit of each service.
+    type: str
+    default: 512M
+  certificates:
+    description:
+      - New host names in seven days.
+    type: int
+    default: 20
+  allow:
+    description:
+      - Privileges of the previews, as C(KIND=VALUE).
+    type: list
+    elements: str
+    default: []
+seealso:
+  - module: swarm.cluster.swarm_stack
+"""
+
+EXAMPLES = r"""
+- name: Allow previews of the shop
+  swarm.cluster.swarm_preview:
+    project: shop
+    domain: preview.example.com
+    seed: shop-staging
+"""
+
+RETURN = r"""
+actions:
+  description: One message for each change. In check mode, the changes that would be made.
+  type: list
+  elements: str
+  returned: always
+  sample: [set up previews of shop]
+"""
+
+from ansible_collections.swarm.cluster.plugins.module_utils.declare import Declaration, run_and_exit
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources import previews
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_module import SwarmModule
+
+
+class ProjectPreviews(Declaration):
+    """The settings of one project's previews."""
+
+    def run(self) -> None:
+        """Store or remove the settings. In check mode, the cluster only checks them."""
+        for name in (it for it in ("project", "seed") if self.params[it] == ""):
+            raise ClientError(f"{name} is empty; check the variable that should give it")
+        project, has_cluster = self.params["project"], bool(self.ask("/swarm"))
+        setup = previews.find_setup(self.client, project) if has_cluster else None
+        before = setup["Settings"] if setup else {}
+        if self.params["state"] == "absent":
+            if setup:
+                previews.remove_setup(self.client, project, self.check)
+                self.note(f"turned off previews of {project}", before, {})
+            return
+        wanted = previews.build_settings(previews.DEFAULTS) | previews.build_settings(self.params)
+        stored = {"Settings": wanted, "Keys": [], "Warnings": []}
+        if has_cluster:
+            self.wait_timeout = self.params["timeout"]
+            self.wait_for_level()
+            stored = previews.store_setup(self.client, project, wanted, self.check)
+        self.warnings += stored["Warnings"]
+        if stored["Settings"] != before:
+            self.note(f"{'changed' if setup else 'set up'} previews of {project}", before, stored["Settings"])
+            self.warnings += previews.describe_readers(project, stored)
+
+
+def main() -> None:
+    module = SwarmModule(
+        argument_spec={
+            **CONNECTION_SPEC,
+            "project": {"type": "str", "required": True},
+            "state": {"type": "str", "choices": ["present", "absent"], "default": "present"},
+            "domain": {"type": "str"},
+            "seed": {"type": "str"},
+            "limit": {"type": "int", "default": previews.DEFAULTS["limit"]},
+            "lifetime": {"type": "str", "default": previews.DEFAULTS["lifetime"]},
+            "memory": {"type": "str", "default": previews.DEFAULTS["memory"]},
+            "certificates": {"type": "int", "default": previews.DEFAULTS["certificates"]},
+            "allow": {"type": "list", "elements": "str", "default": []},
+        },
+        required_if=[("state", "present", ("domain",))],
+        supports_check_mode=True,
+    )
+    declaration = ProjectPreviews(module)
+    run_and_exit(module, declaration, declaration.run)
+
+
+if __name__ == "__main__":
+    main()

@@ -73,12 +73,12 @@ swarm_variables:
     default: ""
   swarm_agent_tools:
     description: >-
-      Programs to install for volumes: C(rsync) moves them, C(restic) backs them up, and C(ssh) reaches SFTP servers. A
-      host that cannot get one causes a warning.
+      Programs to install: C(rsync) moves volumes, C(restic) backs them up, C(ssh) reaches SFTP servers, and builds use
+      C(git) and C(buildx). A host that cannot get one works without it.
     type: list
     elements: str
-    choices: [rsync, restic, ssh]
-    default: [rsync, restic, ssh]
+    choices: [rsync, restic, ssh, git, buildx]
+    default: [rsync, restic, ssh, git, buildx]
   swarm_backup_folders:
     description: >-
       Folders on the hosts below which backups of volumes may be stored. The agent's sandbox keeps other folders

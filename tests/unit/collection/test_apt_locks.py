@@ -120,9 +120,42 @@ def test_one_run_updates_the_index_once(module):
     packages.Packages(module).refresh()
 
 
-def test_a_host_with_all_tools_runs_no_command(module):
-    module.after_command = lambda: pytest.fail("a command ran")
+def test_a_host_with_all_tools_asks_no_package_manager(module):
+    module.run_command = lambda command, **_: (0, "", "") if command[0] == "docker" else pytest.fail(str(command))
     assert data_tools.ensure(module, list(data_tools.TOOLS)) == []
+
+
+@pytest.fixture
+def without_buildx(bare, monkeypatch):
+    bare.get_bin_path = lambda name: "false" if name == "docker" else name
+    monkeypatch.setattr(packages.Packages, "installed", lambda _self, _name: "")
+    return bare
+
+
+@pytest.mark.parametrize(
+    ("cli", "offered", "installs"),
+    [
+        ("docker-cli", "docker-buildx", True),
+        ("docker-ce-cli", "docker-buildx-plugin", True),
+        ("docker-ce-cli", "docker-buildx", False),
+        ("docker.io", "other", False),
+    ],
+)
+def test_buildx_comes_from_the_source_of_the_cli(without_buildx, tmp_path, monkeypatch, cli, offered, installs):
+    monkeypatch.setattr(packages.Packages, "owner", lambda _self, _path: cli)
+    (tmp_path / "repository/Packages").write_text(STANZA.replace("engine-for-tests", offered))
+    packages.Packages(without_buildx).refresh()
+    without_buildx.check_mode = True
+    assert bool(data_tools.ensure(without_buildx, ["buildx"])) is installs
+    assert without_buildx.warnings == []
+
+
+def test_a_tool_never_brings_another_engine(without_buildx, tmp_path):
+    engine, plugin = (STANZA.replace("engine-for-tests", name) for name in ("docker.io", "docker-buildx"))
+    (tmp_path / "status").write_text(engine.replace("1.2", "1.1") + "Status: install ok installed\n")
+    (tmp_path / "repository/Packages").write_text(f"{engine}\n{plugin}Depends: docker.io (>= 1.2)\n")
+    assert data_tools.ensure(without_buildx, ["buildx"]) == []
+    assert "another version of docker.io" in without_buildx.warnings[0]
 
 
 def test_preflight_notices_a_lock_of_another_program(tmp_path, monkeypatch):

@@ -1,16 +1,17 @@
 # Copyright: swarm.cluster contributors
 # GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
 # SPDX-License-Identifier: GPL-3.0-or-later
-"""The programs that move and back up volumes, and wireguard-go. A cluster works without them, so a failed installation
-only warns."""
+"""The programs that move and back up volumes or build images, and wireguard-go. A cluster works without them, so a
+failed installation only warns."""
 
 from __future__ import annotations
 
+import os
 from collections.abc import Sequence
 from typing import Any, NamedTuple
 
 from ansible_collections.swarm.cluster.plugins.module_utils import hostfacts
-from ansible_collections.swarm.cluster.plugins.module_utils.packages import Packages
+from ansible_collections.swarm.cluster.plugins.module_utils.packages import BUILDX, Packages
 
 
 class Tool(NamedTuple):
@@ -24,18 +25,22 @@ TOOLS = {
     "rsync": Tool({"apt": "rsync", "dnf": "rsync"}, "volumes cannot move to or from this host, or be backed up here"),
     "restic": Tool({"apt": "restic", "dnf": "restic"}, "volumes cannot be backed up or restored here"),
     "ssh": Tool({"apt": "openssh-client", "dnf": "openssh-clients"}, "backups cannot go to an SFTP server"),
+    "git": Tool({"apt": "git", "dnf": "git-core"}, "images cannot be built from Git URLs here"),
+    "buildx": Tool({"apt": "docker-buildx", "dnf": "docker-buildx"}, "this host's docker CLI cannot use BuildKit"),
 }
 
 
 def ensure(module: Any, names: Sequence[str]) -> list[str]:
     """Install the missing programs, and warn about those that the host cannot get. Returns the actions."""
-    missing = [name for name in names if not module.get_bin_path(name)]
+    missing = [name for name in names if not _is_installed(module, name)]
     if not missing:
         return []
     packages, actions = Packages(module), []
     if packages.manager and not module.check_mode:
         packages.refresh(optional=True)
     for name in missing:
+        if name == "buildx" and not (packages.manager and packages.candidate(_name_package(packages, name))):
+            continue  # as on Debian 12; a build that needs it says so
         if reason := _install(packages, name, module.check_mode):
             module.warn(
                 f"{name} is missing, so {TOOLS[name].needed_for}. Install it, or remove it from swarm_agent_tools to "
@@ -63,11 +68,27 @@ def ensure_wireguard(module: Any) -> list[str]:
     return ["installed the program wireguard-go"]
 
 
+def _is_installed(module: Any, name: str) -> bool:
+    if name != "buildx":
+        return bool(module.get_bin_path(name))
+    docker = module.get_bin_path("docker")
+    return bool(docker) and module.run_command([docker, "buildx", "version"], environ_update={})[0] == 0
+
+
+def _name_package(packages: Packages, name: str) -> str:
+    """Return a program's package. That of buildx must come from the same source as the docker CLI."""
+    usual = TOOLS[name].packages[packages.manager]
+    docker = packages.module.get_bin_path("docker") if name == "buildx" else None
+    return str(BUILDX.get(packages.owner(os.path.realpath(docker)), usual)) if docker else usual
+
+
 def _install(packages: Packages, name: str, check: bool) -> str:
     """Install one program. Returns why that is impossible, or ""."""
     if not packages.manager:
         return "The host has neither apt nor dnf."
-    package = TOOLS[name].packages[packages.manager]
+    package = _name_package(packages, name)
+    if name == "buildx" and packages.installed(package):
+        return f"The package {package} is installed, but the docker CLI does not find it."
     if not packages.candidate(package):
         hint = " RHEL and its derivatives have it in EPEL." if (packages.manager, name) == ("dnf", "restic") else ""
         return f"{packages.manager} cannot find the package {package}.{hint} {packages.refresh_error}".strip()

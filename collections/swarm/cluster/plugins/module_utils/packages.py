@@ -20,6 +20,10 @@ ENGINE_PACKAGES = {"apt": ["docker.io"], "dnf": ["docker-ce", "docker-ce-cli", "
 OWN_ENGINES = {"dnf": [["moby-engine"], ["docker"]]}
 # Maps the dockerd package to the CLI package. Older releases of Debian and Ubuntu have both in docker.io.
 CLIENTS = {"docker.io": "docker-cli", "docker-ce": "docker-ce-cli", "moby-engine": "moby-cli"}
+# Maps the CLI package to the package of its plugin buildx, unless that is docker-buildx.
+BUILDX = {"docker-ce-cli": "docker-buildx-plugin", "moby-cli": "moby-buildx"}
+# An upgrade of one of these can restart the engine.
+ENGINE_PARTS = (*CLIENTS, "docker", "containerd", "containerd.io", "moby-containerd")
 # The package of each program that the cluster needs in addition to the engine.
 PROGRAMS = {
     "apt": {"ip": "iproute2", "iptables": "iptables", "modprobe": "kmod", "apparmor_parser": "apparmor"},
@@ -132,15 +136,21 @@ class Packages:
 
     def install(self, versions, replace=False, optional=False):
         """Install {name: version}, where "" means the default version. Without `replace`, apt removes or downgrades no
-        package. On error, the module fails with the package manager's output; `optional` returns that instead."""
+        package. On error, the module fails with the package manager's output; `optional` returns that instead, and
+        leaves the engine's packages as they are."""
         if self.manager == "apt":
             command = ["apt-get", "install", "--yes", "--no-install-recommends"]
             command += ["--allow-downgrades", "--allow-change-held-packages"] if replace else ["--no-remove"]
             command += ["--option", "Dpkg::Options::=--force-confold", "--option", "DPkg::Lock::Timeout=120"]
         else:
             command = ["dnf", "--assumeyes", "--setopt=install_weak_deps=False", "install"]
+            command += [f"--exclude={','.join(ENGINE_PARTS)}"] if optional else []
         between = "=" if self.manager == "apt" else "-"
         command += [f"{name}{between}{version}" if version else name for name, version in versions.items()]
+        if optional and self.manager == "apt":
+            planned = re.findall(r"(?m)^Inst ([^\s:]+)", self._run([*command, "--simulate"])[1])
+            if parts := [name for name in planned if name in ENGINE_PARTS]:
+                return f"Its package needs another version of {', '.join(parts)}, which could restart the engine."
         code, output, errors = self._run_unlocked(command, optional)
         if not code:
             return ""

@@ -155,11 +155,11 @@ options:
     version_added: 0.5.0
   tools:
     description:
-      - Programs for moving and backing up volumes, to install if they are missing. If the host cannot get one, the
+      - Programs for volumes, backups and builds, to install if they are missing. If the host cannot get one, the
         module warns and continues. O(state=absent) does not remove them.
     type: list
     elements: str
-    choices: [rsync, restic, ssh]
+    choices: [rsync, restic, ssh, git, buildx]
     default: []
     version_added: 0.5.0
 seealso:

@@ -54,7 +54,7 @@ def test_a_world_writable_checkout_sends_what_an_ordinary_one_does(clone):
 def test_a_folder_that_the_user_has_opened_stays_open(clone):
     folder = clone(0o022)
     (folder / "app/sub").chmod(0o777)
-    assert 0o777 in [modes.get("sub") for modes in list_modes(folder).values()]
+    assert 0o777 in [modes.get("context/sub") for modes in list_modes(folder).values()]
 
 
 def test_the_mode_that_macos_gives_to_links_is_no_change(clone, monkeypatch):

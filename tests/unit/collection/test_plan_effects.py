@@ -92,7 +92,7 @@ def test_a_log_names_a_slow_step_of_a_build_without_its_arguments(form, monkeypa
     seen, text = tmp_path / "seen", f"{form.format(1, 'FROM a')}\n{form.format(2, 'RUN get s3cret')}\nnoise"
     program = f"import os, time\nprint({text!r}, flush=True)\nwhile not os.path.exists('{seen}'): time.sleep(0.05)"
     log = SimpleNamespace(is_terminal=False, line=seen.write_text)
-    building._relay_command([sys.executable, "-c", program, "--build-arg=KEY=s3cret"], None, {}, log, True)
+    building._relay_command([sys.executable, "-c", program], None, {}, log, building.BuildSteps(["s3cret"]), True)
     assert seen.read_text() == "  step 2/3: RUN get (hidden)"
 
 

@@ -46,9 +46,14 @@ from ansible_collections.swarm.cluster.plugins.plugin_utils.community_docker imp
 from ansible_collections.swarm.cluster.plugins.plugin_utils.declaring import Declaring
 
 
-def _build_here(image, command, stdin, environment):
+def _build_here(image, command, environment):
     done = subprocess.run(
-        command, stdin=stdin, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, env=environment, check=False
+        command,
+        stdin=subprocess.DEVNULL,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+        env=environment,
+        check=False,
     )
     if done.returncode:
         lines = done.stdout.decode(errors="replace").splitlines()

@@ -30,6 +30,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.
     Desired,
     assemble_options,
 )
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.image import build_script
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.image.build_host import open_host_socket
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.image.images import (
     BUILD_ENVIRONMENT,
@@ -260,13 +261,19 @@ class Stack(Declaration):
         socket = self._options.builder_socket or self.params["socket"]
         docker = [self.module.get_bin_path("docker", required=True), f"--host=unix://{socket}"]
         environment = BUILD_ENVIRONMENT | pin_api_version(Client(socket))
+        recipe, command = self._desired.builds[digest], [*docker, *arguments]
+        if not recipe["folder"]:
+            answer = self.module.run_command([*docker, *build_script.BUILDER_PROBE], environ_update=environment)[1]
+            if is_classic := not build_script.shows_buildkit(answer):
+                build_script.require_classic_support(recipe, "this host")
+            command = ["sh", "-c", build_script.write_build_script(command, {}, is_classic=is_classic)]
         # The shell only connects the archive, which may be too large for memory, to standard input.
         shell = ["sh", "-c", 'exec "$@" < "$0" 2>&1', self.params["contexts"][digest] or "/dev/null"]
         code, output, _errors = self.module.run_command(
-            [*shell, *docker, *arguments], environ_update=environment, expand_user_and_vars=False
+            [*shell, *command], environ_update=environment, expand_user_and_vars=False
         )
+        output = output.replace(build_script.HEARTBEAT, "")
         if code:
-            recipe = self._desired.builds[digest]
             subject = (
                 f"the upload of {format_folder(recipe['folder'])}"
                 if recipe["folder"]

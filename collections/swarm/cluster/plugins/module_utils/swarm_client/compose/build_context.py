@@ -13,6 +13,9 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import IO, TYPE_CHECKING
 
+from ..deploy.image.build_script import CONTEXT, OWN_DOCKERFILE
+from .context_copy import CopyWriter
+
 if TYPE_CHECKING:
     from .context_archive import ArchiveWriter
 
@@ -21,8 +24,6 @@ _TOKEN = re.compile(r"\*\*/?|\[\^?[^\]]+\]|\\.|.", re.DOTALL)
 _WILDCARDS = {"**/": "(.*/)?", "**": ".*", "*": "[^/]*", "?": "[^/]"}
 _OF_ONE_CLONE = re.compile(r"(^|/)\.git/(?!(HEAD|packed-refs|shallow)$|refs/)")
 """Git's files that differ between two clones of one commit, such as the index and the packs."""
-OWN_DOCKERFILE = ".swarm.Dockerfile"
-"""The name in the archive of a Dockerfile that is inline or outside the context."""
 
 
 @dataclass(frozen=True)
@@ -67,7 +68,7 @@ def walk_folder(folder: str, rules: Sequence[Rule], prefix: str = "") -> Iterato
     """Yield the files, links and folders that the rules do not exclude, relative to the folder. Raises OSError."""
     for entry in sorted(os.scandir(os.path.join(folder, prefix)), key=lambda entry: entry.name):
         path, is_folder = prefix + entry.name, entry.is_dir(follow_symlinks=False)
-        excluded = is_excluded(path, rules) and path != ".dockerignore"
+        excluded = is_excluded(path, rules)
         if not excluded and (is_folder or entry.is_symlink() or entry.is_file()):
             yield path
         if is_folder and (not excluded or _may_have_exception(path, rules)):
@@ -130,24 +131,31 @@ def open_archive(target: IO[bytes], choose_mode: Callable[[int], int]) -> Iterat
 
 @dataclass(frozen=True)
 class Context:
-    """A folder, and the content of its Dockerfile, which the archive has as `dockerfile`. Methods raise OSError."""
+    """The local files of a build. Methods raise OSError."""
 
-    folder: str
-    dockerfile: str
+    folder: str  # "" if the context is a URL
+    dockerfile: str  # its path in the folder; "" if the builder gets `recipe` apart from the context
     recipe: bytes
     rules: Sequence[Rule]
     recipe_file: str = ""  # unless it is inline
     mask: int = 0  # from find_mask
+    additional: tuple[Context, ...] = ()  # each is sent as a folder with its index as the name
 
     @cached_property
     def paths(self) -> list[str]:
         """Return the files, links and folders to send, relative to the folder."""
-        return [path for path in walk_folder(self.folder, self.rules) if path != self.dockerfile]
+        return list(walk_folder(self.folder, self.rules)) if self.folder else []
+
+    @property
+    def parts(self) -> list[Context]:
+        """Return the contexts of the build that are folders."""
+        return [part for part in (self, *self.additional) if part.folder]
 
     def compute_digest(self) -> str:
         """Hash everything that a build can see. Of a repository, its branches and tags count."""
-        counted = (path for path in self.paths if not _OF_ONE_CLONE.search(path))
-        return hash_files(map(self._read_file, counted), self.recipe, self.mask)
+        counted = (path for path in self.paths if path != self.dockerfile and not _OF_ONE_CLONE.search(path))
+        own = hash_files(map(self._read_file, counted), self.recipe, self.mask)
+        return own + "".join(part.compute_digest() for part in self.additional)
 
     def _read_file(self, path: str) -> tuple[str, int, str]:
         full = os.path.join(self.folder, path)
@@ -155,8 +163,36 @@ class Context:
         return path, mode, read_content(full, mode)
 
     def pack(self, target: IO[bytes]) -> None:
-        """Write the context as a compressed tar archive."""
-        with open_archive(target, lambda mode: stat.S_IMODE(mode) & ~self.mask) as archive:
-            for path in self.paths:
-                archive.add_path(os.path.join(self.folder, path), path)
-            archive.add_bytes(self.dockerfile, self.recipe)
+        """Write the folder build_script.FILES as a compressed tar archive."""
+        with open_archive(target, self._choose_mode) as archive:
+            self._write_files(archive)
+
+    def copy(self, target: str) -> None:
+        """Write the same files into an empty folder."""
+        writer = CopyWriter(target, self._choose_mode)
+        self._write_files(writer)
+        writer.write_end()
+
+    def _choose_mode(self, mode: int) -> int:
+        return stat.S_IMODE(mode) & ~self.mask
+
+    def _write_files(self, writer: ArchiveWriter | CopyWriter) -> None:
+        for name, part in ((CONTEXT, self), *enumerate(self.additional)):
+            writer.add_folder(str(name))
+            for path in _include_parents(part.paths):
+                writer.add_path(os.path.join(part.folder, path), f"{name}/{path}")
+        if not self.dockerfile:
+            writer.add_folder(posixpath.dirname(OWN_DOCKERFILE))
+            writer.add_bytes(OWN_DOCKERFILE, self.recipe)
+            writer.add_bytes(f"{OWN_DOCKERFILE}.dockerignore", b"# The context has no ignored files.\n")
+
+
+def _include_parents(paths: Iterable[str]) -> list[str]:
+    """Add the excluded folders that have an exception. Each folder comes directly before its files."""
+    found: set[str] = set()
+    for path in paths:
+        ancestor = path
+        while ancestor and ancestor not in found:
+            found.add(ancestor)
+            ancestor = posixpath.dirname(ancestor)
+    return sorted(found, key=lambda path: path.split("/"))

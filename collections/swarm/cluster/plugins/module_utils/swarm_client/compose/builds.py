@@ -10,8 +10,10 @@ import os
 import re
 from dataclasses import dataclass, field, replace
 
+from ..deploy.image.build_script import CONTEXT, FILES, OWN_DOCKERFILE
 from ..resources.service_values import image_name
-from .build_context import OWN_DOCKERFILE, Context, find_mask, parse_ignore_rules
+from .build_context import Context, Rule, find_mask, is_excluded, parse_ignore_rules
+from .buildkit_needs import find_buildkit_need
 from .content import Content
 from .nodes import Node
 from .objects import Objects
@@ -28,7 +30,7 @@ _LISTS = {"cache_from": "--cache-from", "no_cache_filter": "--no-cache-filter"}
 
 @dataclass(frozen=True)
 class Build:
-    """One run of `docker build`. It reads `context` as an archive on standard input, unless the context is a URL.
+    """One run of `docker build`. `context` has its local files, if it has any.
 
     `environment` holds build secrets. `local` is a key that needs the user's machine during the build, if there is one.
     """
@@ -40,6 +42,7 @@ class Build:
     environment: dict[str, str] = field(default_factory=dict, repr=False)
     needs: tuple[str, ...] = ()  # the images that it starts from or copies from
     placeholders: tuple[tuple[str, str], ...] = ()  # the paths of its context that git has not fetched, with messages
+    buildkit_need: str = ""
 
 
 def translate_build(service: Node, objects: Objects, digests: dict[str, str]) -> Build:
@@ -48,28 +51,42 @@ def translate_build(service: Node, objects: Objects, digests: dict[str, str]) ->
     environment: dict[str, str] = {}
     arguments = [*_list_arguments(build, objects), *_translate_secrets(build, objects, environment)]
     arguments += [f"--platform={service.get('platform')}"] if service["platform"] else []
-    context, content, unfetched = None, "", dict[str, str]()
-    if is_url(build.get("context")):
-        arguments += [f"--file={build.get('dockerfile', 'Dockerfile')}", "--", build.get("context")]
-    else:
-        try:
-            start = objects.project.request.folder
-            unfetched = dict(describe_placeholders(build.get("context"), (), start))  # may explain a missing Dockerfile
-            context = replace(_read_context(build), mask=find_mask(start))
-            unfetched = dict(describe_placeholders(context.folder, context.paths, start))
+    source, start = build.get("context"), objects.project.request.folder
+    content, unfetched = "", dict[str, str]()
+    try:
+        if not is_url(source):
+            unfetched.update(describe_placeholders(source, (), start))  # may explain a missing Dockerfile
+        context = _read_contexts(build, find_mask(start))
+        for part in context.parts:
+            unfetched.update(describe_placeholders(part.folder, part.paths, start))
+            _warn_about_secrets(service["build"], part, objects)
+        if context.parts:
             key = repr(context)
             content = digests[key] = digests.get(key) or context.compute_digest()
-        except OSError as error:
-            causes = [f"cannot read {error.filename}: {error.strerror}", *unfetched.values()]
-            raise build.make_error("; ".join(causes)) from None
-        except re.error as error:
-            raise build.make_error(f".dockerignore has an invalid pattern: {error}") from None
-        arguments += [f"--file={context.dockerfile}", "-"]
-        _warn_about_secrets(service["build"], context, objects)
-    digest = hashlib.sha256(json.dumps([content, arguments]).encode()).hexdigest()[:16]
-    local = build["secrets"] or build["ssh"] or None
+    except OSError as error:
+        causes = [f"cannot read {error.filename}: {error.strerror}", *unfetched.values()]
+        raise build.make_error("; ".join(causes)) from None
+    except re.error as error:
+        raise build.make_error(f".dockerignore has an invalid pattern: {error}") from None
+    text = context.recipe.decode("utf-8-sig", "replace")
+    need = find_buildkit_need(text, arguments)
+    dockerfile = f"{FILES}/{CONTEXT}/{context.dockerfile}" if context.folder else context.dockerfile
+    location = [
+        f"--file={dockerfile}" if context.dockerfile else f"--file={FILES}/{OWN_DOCKERFILE}",
+        *([f"{FILES}/{CONTEXT}"] if context.folder else ["--", source]),
+    ]
+    # A build that earlier releases got right keeps their hash. The others get a new one, so they are built again.
+    was_right = context.folder and context.dockerfile and not need
+    hashed = [*arguments, *([f"--file={context.dockerfile}", "-"] if was_right else location)]
     return Build(
-        digest, arguments, context, local, environment, _list_base_images(context, arguments), tuple(unfetched.items())
+        digest=hashlib.sha256(json.dumps([content, hashed]).encode()).hexdigest()[:16],
+        arguments=[*arguments, *location],
+        context=context if context.parts else None,
+        local=build["secrets"] or build["ssh"] or None,
+        environment=environment,
+        needs=_list_base_images(text, arguments),
+        placeholders=tuple(unfetched.items()),
+        buildkit_need=need,
     )
 
 
@@ -89,13 +106,13 @@ def _list_secret_files(project: Project) -> list[str]:
     return files
 
 
-def _list_base_images(context: Context | None, arguments: list[str]) -> tuple[str, ...]:
-    text = context.recipe.decode("utf-8-sig", "replace") if context else ""
+def _list_base_images(text: str, arguments: list[str]) -> tuple[str, ...]:
     values = {name: value.strip("\"'") for name, value in reversed(re.findall(r"(?im)^\s*ARG\s+(\w+)=(\S*)", text))}
     values.update(
         it.removeprefix("--build-arg=").partition("=")[::2] for it in arguments if it.startswith("--build-arg=")
     )
     stages = re.findall(r"(?im)^\s*FROM\s.*\sAS\s+(\S+)", text)
+    stages += [it.split("=")[1] for it in arguments if it.startswith("--build-context=") and f"={FILES}/" in it]
     names = [it.partition("=docker-image://")[2] for it in arguments if it.startswith("--build-context=")]
     for word in re.findall(r"(?im)(?:^\s*FROM\s+(?:--\S+\s+)*|^[^#\n]*[-,=]from=)([^\s,]+)", text):
         with contextlib.suppress(ValueError):  # the build reports it
@@ -128,19 +145,44 @@ def choose_image_name(name: str, service: Node, project: Project) -> str:
     raise service.make_error(f"the service needs an image{hint}")
 
 
-def _read_context(build: Node) -> Context:
+def _read_contexts(build: Node, mask: int) -> Context:
+    additional = [
+        Context(folder, "", b"", _read_rules(os.path.join(folder, ".dockerignore")), mask=mask)
+        for folder in _list_additional_folders(build)
+    ]
+    return replace(_read_main_context(build), mask=mask, additional=tuple(additional))
+
+
+def _list_additional_folders(build: Node) -> list[str]:
+    return [node.value for _name, node in build["additional_contexts"].items() if node and not is_url(node.value)]
+
+
+def _read_rules(path: str) -> list[Rule]:
+    return parse_ignore_rules(decode_text(read_local_file(path), path)) if os.path.isfile(path) else []
+
+
+def _read_main_context(build: Node) -> Context:
     folder = build.get("context")
+    if is_url(folder):
+        if build["dockerfile_inline"]:
+            raise build["dockerfile_inline"].make_error(
+                "a context that is a URL needs its own Dockerfile; name the URL in additional_contexts instead"
+            )
+        return Context("", build.get("dockerfile") or "Dockerfile", b"", [])
     if build["dockerfile_inline"] and build["dockerfile"]:
         raise build["dockerfile"].make_error("a build cannot have both dockerfile and dockerfile_inline; remove one")
+    ignore_file = os.path.join(folder, ".dockerignore")
+    if build["dockerfile_inline"]:
+        return Context(folder, "", build.get("dockerfile_inline").encode(), _read_rules(ignore_file))
     path = os.path.normpath(os.path.join(folder, build.get("dockerfile") or "Dockerfile"))
     if not build["dockerfile"] and not os.path.exists(path) and os.path.exists(os.path.join(folder, "dockerfile")):
         path = os.path.join(folder, "dockerfile")
-    recipe = build.get("dockerfile_inline", "").encode() or read_local_file(path)
-    is_inside = path.startswith(os.path.join(folder, "")) and not build["dockerfile_inline"]
-    ignore = next(filter(os.path.isfile, (f"{path}.dockerignore", os.path.join(folder, ".dockerignore"))), None)
-    rules = parse_ignore_rules(decode_text(read_local_file(ignore), ignore)) if ignore else []
-    name = os.path.relpath(path, folder) if is_inside else OWN_DOCKERFILE
-    return Context(folder, name, recipe, rules, "" if build["dockerfile_inline"] else path)
+    has_own_rules = os.path.isfile(f"{path}.dockerignore")
+    rules = _read_rules(f"{path}.dockerignore" if has_own_rules else ignore_file)
+    name = os.path.relpath(path, folder)
+    is_inside = os.path.realpath(path) == os.path.join(os.path.realpath(folder), name)  # also not behind a link
+    stays_in_place = is_inside and not has_own_rules and not is_excluded(name, rules)
+    return Context(folder, name if stays_in_place else "", read_local_file(path), rules, path)
 
 
 def _list_arguments(build: Node, objects: Objects) -> list[str]:
@@ -160,11 +202,10 @@ def _list_arguments(build: Node, objects: Objects) -> list[str]:
         source, services = node.value or "", objects.project.document["services"]
         if source.startswith("service:") and services.has(other := source.removeprefix("service:")):
             source = f"docker-image://{choose_image_name(other, services[other], objects.project)}"
+        if not source or source.startswith("service:"):
+            raise node.make_error("an additional context must be a folder, an image, a URL or an active service")
         if not is_url(source):
-            raise node.make_error(
-                "an additional context must be an image, a URL or an active service; move local files into the build "
-                "context"
-            )
+            source = f"{FILES}/{_list_additional_folders(build).index(source)}"
         found.append(f"--build-context={name}={source}")
     return found
 

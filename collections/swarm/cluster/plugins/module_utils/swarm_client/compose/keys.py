@@ -123,7 +123,10 @@ _BUILD = _make_fields(
     pull=Key(FLAG, "applies when the image is built"),
     secrets=Key(_make_references("/"), "works with `swarm deploy`; Ansible needs `builder: local`"),
     ssh=Key(Names(TEXT, short.expand_pairs), "works with `swarm deploy`; Ansible needs `builder: local`"),
-    additional_contexts=Key(PAIRS, "images, URLs and `service:`; folders are refused"),
+    additional_contexts=Key(
+        Names(Scalar(scalars.format_value, is_path=True, may_be_url=True), short.expand_pairs),
+        "folders, each with its `.dockerignore`; images, URLs and `service:`",
+    ),
     platforms=_mark_ignored(TEXTS, "one image is built: for the builder's platform, or the service's `platform`"),
     cache_to=_mark_ignored(TEXTS, "the build cache stays on the builder"),
     provenance=_mark_ignored(TEXT, _NO_REGISTRY),

@@ -213,7 +213,7 @@ class Checker:
 
 def is_url(text: str) -> bool:
     """Return whether a build context is not a local folder."""
-    return "://" in text or text.startswith(("git@", "github.com/"))
+    return "://" in text or text.startswith(("git@", "github.com/", "service:"))
 
 
 def _expand_item(item: Node, shape: Items) -> list[Node]:

@@ -43,7 +43,7 @@ def _list_choices(document: Node) -> Iterator[Node]:
         found += [mount["source"] for mount in service["volumes"] if mount.get("type") == "bind"]
         found += [build["context"], build["dockerfile"], *(node for _id, node in build["ssh"].items())]
         sources = [*build["cache_from"], *(node for _context, node in build["additional_contexts"].items())]
-        found += [node for node in sources if re.search("type=local|^oci-layout:", node.value or "")]
+        found += [node for node in sources if re.search("type=local|^oci-layout:|^/", node.value or "")]
         pairs = [*service["environment"].items(), *build["args"].items(), *build["ssh"].items()]
         found += [node.replace_value(name) for name, node in pairs if node.value is None]
     return (node for node in found if node)

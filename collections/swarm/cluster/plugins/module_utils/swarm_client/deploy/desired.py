@@ -80,6 +80,7 @@ class Recipe(TypedDict):
     bases: list[str]  # the digests of the project's builds that it needs
     folder: str
     placeholders: NotRequired[dict[str, str]]  # by path: says what git has not fetched of its files
+    buildkit_need: NotRequired[str]  # a part of it that the classic builder would misread
     taken: NotRequired[Taken]
     platform: NotRequired[str]  # from the option; the digest does not depend on it
 

@@ -17,7 +17,9 @@ from ..api.client import SOCKET
 from ..api.errors import ClientError
 from ..compose.builds import Build
 from ..deploy.desired import Recipe
+from ..deploy.image.build_script import BUILDER_PROBE
 from ..deploy.image.images import BUILD_ENVIRONMENT, build_command
+from .build_cli import copy_context, pack_context, uses_buildkit
 
 VARIABLE = "SWARM_LOCAL_ENGINE"
 """A URL, or the name of a Docker context."""
@@ -25,23 +27,10 @@ ENDPOINT_VARIABLES = ("DOCKER_HOST", "DOCKER_CONTEXT", "DOCKER_TLS", "DOCKER_TLS
 TAR_HEADERS = 8_000_000
 """Bytes by which a layer's archive may exceed twice the size of its files: enough for several thousand empty files."""
 
-RunBuild = Callable[[str, list[str], IO[bytes], dict[str, str]], object]
-"""Runs the build of the named image: a command, with its standard input and its environment."""
+RunBuild = Callable[[str, list[str], dict[str, str]], object]
+"""Runs the build of the named image: a command, with its environment."""
 Present = Callable[[list[str]], int]
 """How many of these layers the cluster has."""
-
-
-@contextlib.contextmanager
-def pack_context(subject: str, build: Build) -> Iterator[IO[bytes]]:
-    """Yield the archive of a build's context, or of a folder."""
-    with tempfile.TemporaryFile() as archive:
-        try:
-            if build.context:
-                build.context.pack(archive)
-        except OSError as error:
-            raise ClientError(f"cannot pack the files of {subject}: {error}") from None
-        archive.seek(0)
-        yield archive
 
 
 def strip_endpoint_variables() -> dict[str, str]:
@@ -216,8 +205,9 @@ class LocalBuilder:
                 self._build_image(base)
             environment = {**self._engine.environment, **build.environment, **BUILD_ENVIRONMENT}
             command = ["docker", *build_command(recipe, [own, *recipe["tags"]], self._pull)]
-            with pack_context(recipe["tags"][0], build) as archive:
-                self._run(recipe["tags"][0], command, archive, environment)
+            has_buildkit = uses_buildkit(["docker", *BUILDER_PROBE], environment)
+            with copy_context(recipe, build, command, has_buildkit) as located:
+                self._run(recipe["tags"][0], located, environment)
             self._ids[digest] = self._engine.run_docker("image", "inspect", "--format={{.Id}}", own)
             self._engine.run_docker("image", "rm", "--no-prune", own)
         return self._ids[digest]

@@ -52,8 +52,8 @@ def _describe_image(image: Json, build: Build) -> Taken:
     times = (image.get("Created"), (image.get("Metadata") or {}).get("LastTagTime"))
     built = max([_EPOCH, *(datetime.fromisoformat(text) for text in times if text)])
     files = []
-    if isinstance(context := build.context, Context):
-        files = [os.path.join(context.folder, path) for path in context.paths if path.split("/")[0] != ".git"]
+    for context in build.context.parts if isinstance(build.context, Context) else ():
+        files += [os.path.join(context.folder, path) for path in context.paths if path.split("/")[0] != ".git"]
         files += filter(None, [context.recipe_file])
     newer = (path for path in files if os.path.isfile(path) and os.path.getmtime(path) > built.timestamp())
     when = f"{built.astimezone(UTC):%Y-%m-%d %H:%M} UTC"

@@ -23,13 +23,16 @@ from ..deploy.data.folder_reading import find_folder_base
 from ..deploy.data.project_folders import format_folder
 from ..deploy.desired import LOCAL, Desired, Options
 from ..deploy.image.build_host import open_host_socket
+from ..deploy.image.build_script import BUILDER_PROBE, HEARTBEAT, write_build_script
 from ..deploy.image.images import BUILD_ENVIRONMENT, BuildFailed
 from ..deploy.image.uploading import count_present_layers, upload_image
 from ..rules.words import format_size
 from ..transport.manager import Manager
+from ..transport.tunnel import Tunnel
+from .build_cli import RUN_SCRIPT, copy_context, export_docker_config, pack_context, uses_buildkit
 from .build_platform import set_platform
 from .build_steps import BuildSteps
-from .builder import LocalBuilder, LocalEngine, pack_context, strip_endpoint_variables
+from .builder import LocalBuilder, LocalEngine, strip_endpoint_variables
 from .builder_taken import use_local_images
 
 Pack = Callable[[bool], contextlib.AbstractContextManager[IO[bytes]]]
@@ -109,12 +112,27 @@ class Building:
             return ""
         build, path = self._builds[digest], self._options.builder_socket
         engine = [f"--host=unix://{path}"] if path else self._find_manager().list_docker_options()
-        environment = {**strip_endpoint_variables(), **build.environment, **BUILD_ENVIRONMENT}
-        environment |= pin_api_version(Client(path) if path else self._find_manager().client)
-        with pack_context(subject, build) as archive:
-            return self._run_docker(
-                subject, ["docker", *engine, *arguments], archive, environment, not recipe["folder"]
-            )
+        settings = BUILD_ENVIRONMENT | pin_api_version(Client(path) if path else self._find_manager().client)
+        environment = {**strip_endpoint_variables(), **build.environment, **settings}
+        command = ["docker", *engine, *arguments]
+        if recipe["folder"]:
+            with pack_context(subject, build) as archive:
+                return self._run_docker(subject, command, environment, archive, is_shown=False)
+        has_buildkit = uses_buildkit(["docker", *engine, *BUILDER_PROBE], environment)
+        if not has_buildkit and (login := self._find_buildkit_login(build)):
+            script = write_build_script([*login.docker, *arguments], settings, docker_config=export_docker_config())
+            with pack_context(subject, build, script) as archive:
+                return self._run_docker(subject, login.wrap_command(RUN_SCRIPT), environment, archive)
+        with copy_context(recipe, build, command, has_buildkit) as located:
+            return self._run_docker(subject, located, environment)
+
+    def _find_buildkit_login(self, build: Build) -> Tunnel | None:
+        """Return the ssh login to the manager, if the CLI there can run this build with BuildKit."""
+        login = self._find_manager().tunnel
+        wants_classic = os.environ.get("DOCKER_BUILDKIT", "").lower() in ("0", "false")
+        if not login or wants_classic or build.local or self._options.builder_socket:
+            return None
+        return login if uses_buildkit(login.wrap_command([*login.docker, *BUILDER_PROBE])) else None
 
     @cached_property
     def _local(self) -> LocalBuilder:
@@ -151,13 +169,20 @@ class Building:
             self._output.line(f"Sent {format_size(file.tell())}.")
 
     def _run_docker(
-        self, subject: str, command: list[str], stdin: IO[bytes], environment: dict[str, str], is_shown: bool = True
+        self,
+        subject: str,
+        command: list[str],
+        environment: dict[str, str],
+        stdin: IO[bytes] | None = None,
+        is_shown: bool = True,
     ) -> str:
         """Run the docker CLI, which brings BuildKit, the user's logins and its own display of the progress.
 
         Returns its output, which names the images that the classic builder has left."""
+        arguments = [word for build in self._builds.values() for word in build.arguments]
+        steps = BuildSteps(word.split("=", 2)[-1] for word in arguments if word.startswith("--build-arg="))
         try:
-            code, printed = _relay_command(command, stdin, environment, self._output, is_shown)
+            code, printed = _relay_command(command, stdin, environment, self._output, steps, is_shown)
         except FileNotFoundError:
             raise ClientError(f"building {subject} needs the docker CLI on this machine; install it") from None
         if code:
@@ -171,20 +196,26 @@ def _read_pieces(stream: IO[bytes] | None) -> Iterator[bytes]:
         if not select.select([stream], [], [], 1.0)[0]:
             yield b""
         elif piece := os.read(stream.fileno(), 65536):
-            yield piece
+            yield piece.replace(HEARTBEAT.encode(), b"")
         else:
             return
 
 
 def _relay_command(
-    command: list[str], stdin: IO[bytes], environment: dict[str, str], output: BuildLog, is_shown: bool
+    command: list[str],
+    stdin: IO[bytes] | None,
+    environment: dict[str, str],
+    output: BuildLog,
+    steps: BuildSteps,
+    is_shown: bool,
 ) -> tuple[int, str]:
     """Return a command's exit code and output. A terminal shows it at once, and BuildKit draws on standard error.
     A log gets the slow steps, and the rest only if the command does not succeed."""
     printed, code = bytearray(), None
-    steps = BuildSteps(word.split("=", 2)[-1] for word in command if word.startswith("--build-arg="))
     errors = None if output.is_terminal else subprocess.STDOUT
-    with subprocess.Popen(command, stdin=stdin, stdout=subprocess.PIPE, stderr=errors, env=environment) as process:
+    with subprocess.Popen(
+        command, stdin=stdin or subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=errors, env=environment
+    ) as process:
         try:
             for piece in _read_pieces(process.stdout):
                 printed += piece

@@ -47,7 +47,9 @@ def read_origin(project: Project, builds: Iterable[Build]) -> Origin:
     if not project.request.stack_file:
         inputs = describe_inputs(project, tree.is_tracked if tree else None)
         origin = replace(origin, inputs=inputs, nearby=_list_yaml_files(folder, tree.tracked if tree else []))
-    contexts = [build.context for build in builds if build.context]
+    contexts: list[Context | Content] = []
+    for sent in (build.context for build in builds if build.context):
+        contexts += sent.parts if isinstance(sent, Context) else [sent]
     for merged in (it.folder for it in contexts if isinstance(it, MergedFiles)):
         origin.inputs.sources.update(_describe_merged_folder(merged, folder, tree))
     if tree is None:

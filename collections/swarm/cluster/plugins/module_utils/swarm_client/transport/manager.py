@@ -72,6 +72,11 @@ class Manager:
         """Return whether the login is that of an access key."""
         return uses_key(self.endpoint)
 
+    @property
+    def tunnel(self) -> Tunnel | None:
+        """Return the ssh login, if there is one that can run commands."""
+        return self._tunnel if self.endpoint.url.startswith("ssh://") and not self.uses_key else None
+
     def list_docker_options(self) -> list[str]:
         """Return the options that point the docker CLI here."""
         return (

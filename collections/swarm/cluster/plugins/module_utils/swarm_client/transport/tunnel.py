@@ -117,7 +117,14 @@ class Tunnel:
             raise ClientError("an ssh:// address needs the program ssh; install it")
         self._ssh = ["ssh", *options, *_COMMON]
         self._master: subprocess.Popen[bytes] | None = None
+        self._session: list[str] = []
+        self._needs_sudo = False
         self.path = ""
+        self.docker = ["docker", f"--host=unix://{remote}"]  # the host's CLI
+
+    def wrap_command(self, command: Sequence[str]) -> list[str]:
+        """Return the ssh command that runs this one in the open login, as a user who may use the socket."""
+        return [*self._session, shlex.join(["sudo", "-n", *command] if self._needs_sudo else command)]
 
     @property
     def is_lost(self) -> bool:
@@ -131,6 +138,7 @@ class Tunnel:
             folder = stack.enter_context(make_private_folder())
             errors = stack.enter_context(tempfile.TemporaryFile("a+b"))
             control = [] if self._is_shared() else ["-S", f"{folder}/c"]
+            session = self._session = [*self._ssh, *control, *_SESSION, *self._login]
             if control:
                 self.path = f"{folder}/f"
                 self._master = stack.enter_context(
@@ -138,16 +146,16 @@ class Tunnel:
                 )
             if not control or not self._is_answering(timeout):
                 self.path = f"{folder}/r"
-                session = [*self._ssh, *control, *_SESSION, *self._login]
-                dial = shlex.join(["docker", f"--host=unix://{self._remote}", "system", "dial-stdio"])
-                relay = stack.enter_context(contextlib.closing(Relay(self.path, [*session, dial], errors)))
+                dial = [*self.docker, "system", "dial-stdio"]
+                relay = stack.enter_context(contextlib.closing(Relay(self.path, self.wrap_command(dial), errors)))
                 _clear_errors(errors)
                 if (
                     not (works := self._is_answering(timeout))
                     and self._sudo
                     and "permission denied" in _read_errors(errors)
                 ):
-                    relay.command = [*session, f"sudo -n {dial}"]
+                    self._needs_sudo = True
+                    relay.command = self.wrap_command(dial)
                     works = self._is_answering(timeout)
                 if not works:
                     raise ClientError(_explain_missing_python(session) or self._explain_failure(_read_errors(errors)))

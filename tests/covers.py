@@ -87,6 +87,7 @@ ROWS = (
     ),
     ("*postgres* L/deploy/checks/databases.py S/cluster/placeholders.py S/project/cp*", "postgres_upgrade"),
     ("*restor* A/*/state* S/*/state* A/*offsite* L/operations/recovery*", "lost_cluster"),
+    ("L/compose/build* L/compose/context* L/*/build_script.py L/project/build_cli.py", "build_contexts"),
     ("*upload* L/project/builder* L/deploy/*/build_host.py L/project/building.py", "builders"),
     ("S/project/* S/docker_cli.py S/short_names.py S/stacks.py S/cluster/secret.py", "project_verbs"),
     ("A/access/* A/api/keyed/* S/project/result.py L/*/identity.py L/deploy/*/ancestry.py P/*/origin.py", "pipeline"),

@@ -25,6 +25,7 @@ from pathlib import Path
 import yaml
 
 from tests.support import deploying, postgres, programs
+from tests.support.buildx import configure_buildx
 from tests.support.clusterkit import cluster, outside, with_agents
 from tests.support.labkit import Host, Lab
 from tests.support.waiting import eventually
@@ -43,7 +44,7 @@ def compose_program() -> Path:
 
 def timed(command: Sequence[object], project: Path, socket: Path) -> float:
     """Run a command against a socket, and return its seconds."""
-    variables = deploying.environment(DOCKER_HOST=f"unix://{socket}", DOCKER_BUILDKIT="0")
+    variables = deploying.environment(DOCKER_HOST=f"unix://{socket}", **configure_buildx(project.parent))
     begun = time.perf_counter()
     done = subprocess.run(list(map(str, command)), cwd=project, env=variables, capture_output=True, text=True)
     assert done.returncode == 0, done.stdout + done.stderr
@@ -67,7 +68,7 @@ def prepared(folder: Path) -> tuple[Path, Path]:
 
 
 def clear(host: Host) -> None:
-    """Remove the project's stacks, volume and images."""
+    """Remove the project's stacks, volume, images and build cache."""
     host.docker("stack rm shop peer", check=False)
     eventually(lambda: not host.engine("ps -aq").out and "shop_" not in host.engine("network ls").out)
     if host.exec("swarmctl volume inspect shop_data", check=False).code == 0:
@@ -76,6 +77,7 @@ def clear(host: Host) -> None:
     for reference in ("shop-*", "swarm-build/shop"):
         if images := set(host.engine("images", "-q", "--filter", f"reference={reference}").lines):
             host.engine("rmi", "--force", *images)
+    host.engine("builder prune --all --force")
 
 
 def measure(host: Host, folder: Path, rounds: int) -> dict[tuple[str, str], list[float]]:

@@ -6,6 +6,7 @@ import json
 import pytest
 
 from tests.support import deploying, postgres, registry
+from tests.support.buildx import configure_buildx
 from tests.support.clusterkit import running
 from tests.support.commits import PORT, Commits, session
 from tests.support.deploying import deploy
@@ -29,7 +30,7 @@ def manager(lab):
 @pytest.fixture
 def up(manager, tmp_path):
     """`up(services, …)` writes the compose file and deploys it."""
-    variables = deploying.environment(DOCKER_HOST=f"unix://{manager.socket()}", DOCKER_CONFIG=str(tmp_path / "docker"))
+    variables = deploying.environment(DOCKER_HOST=f"unix://{manager.socket()}", **configure_buildx(tmp_path / "docker"))
 
     def run(services, *arguments, code=0, **more):
         (tmp_path / "compose.yaml").write_text(json.dumps({"name": "kept", "services": services, **more}))

@@ -18,6 +18,7 @@ from typing import Any
 
 from swarm_agent.model.stack.access import USER
 from tests.support import deploying
+from tests.support.buildx import configure_buildx
 from tests.support.labkit import Host, Lab, run
 from tests.support.waiting import eventually
 
@@ -126,8 +127,8 @@ class KeyUser:
         variables = deploying.environment(
             PATH=f"{self.home}/bin:{os.environ['PATH']}",
             DOCKER_HOST=f"ssh://{USER}@{manager.address}",
-            DOCKER_CONFIG=str(self.home),
             XDG_CONFIG_HOME=str(self.home),
+            **configure_buildx(self.home),
         )
         return deploying.RemoteProject(manager, folder, variables)
 

@@ -8,6 +8,7 @@ import subprocess
 import sys
 import textwrap
 
+from tests.support.buildx import configure_buildx
 from tests.support.clusterkit import cluster, running
 from tests.support.labkit import ROOT
 
@@ -61,7 +62,7 @@ def laptop(lab, folder, manager, user="root"):
     ):
         (folder / "bin" / name).write_text(f'#!/bin/sh\nexec {command} "$@"\n')
         (folder / "bin" / name).chmod(0o755)
-    homes = {"DOCKER_CONFIG": str(folder), "XDG_CONFIG_HOME": str(folder)}
+    homes = {**configure_buildx(folder), "XDG_CONFIG_HOME": str(folder)}
     return environment(
         PATH=f"{folder}/bin:{os.environ['PATH']}", DOCKER_HOST=f"ssh://{user}@{manager.address}", **homes
     )
@@ -75,7 +76,7 @@ class Project:
 
     @property
     def variables(self):
-        return environment(DOCKER_HOST=f"unix://{self.manager.socket()}", DOCKER_CONFIG=str(self.folder.parent))
+        return environment(DOCKER_HOST=f"unix://{self.manager.socket()}", **configure_buildx(self.folder.parent))
 
     def write(self, name, text):
         path = self.folder / name

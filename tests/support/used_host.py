@@ -20,6 +20,7 @@ from ansible_collections.swarm.lab.plugins.module_utils.command import run
 from ansible_collections.swarm.lab.plugins.module_utils.state import Home
 
 from tests.support import programs, stand_ins
+from tests.support.buildx import fetch_buildx
 
 FOLDER = "/root/shop"  # the agent's sandbox hides it
 
@@ -41,7 +42,8 @@ def start_shop(home: Home, host: str) -> None:
     plugins.mkdir(parents=True, exist_ok=True)
     shutil.copy(programs.from_conda_forge("docker-compose", "docker-compose=5.5.1"), plugins)
     write_project(root / FOLDER.lstrip("/"))
-    script = f"cd {FOLDER} && DOCKER_BUILDKIT=0 docker compose up --wait"
+    shutil.copy(fetch_buildx(), plugins)
+    script = f"cd {FOLDER} && docker compose up --wait"
     run(hosts.command_in(home, host, ["sh", "-c", script]), timeout=900)
 
 

@@ -30,6 +30,7 @@ from swarm_client.compose.build_context import Context
 from swarm_client.deploy import reading
 from swarm_client.project.builder import LocalEngine
 from tests.support import private_engine, programs
+from tests.support.buildx import configure_buildx
 from tests.support.labkit import ROOT
 from tests.support.waiting import until
 from tests.unit.api.keyed_kit import API, open_keyed, service
@@ -101,7 +102,8 @@ def project(tmp_path, monkeypatch):
     (folder / "app/bulk").write_bytes(random.Random(1).randbytes(BULK))
     (folder / "app/line").write_text("one")
     monkeypatch.chdir(folder)
-    monkeypatch.setenv("DOCKER_CONFIG", str(tmp_path))
+    for name, value in configure_buildx(tmp_path).items():
+        monkeypatch.setenv(name, value)
     return folder
 
 
@@ -119,6 +121,14 @@ def deploy(swarm, project, capsys, monkeypatch):
         return output
 
     return run
+
+
+async def run_module(door, project, *arguments, **options):
+    stack = {"name": "shop", "file": str(project / "compose.yaml"), "mode": "compose", "socket": str(door.path)}
+    task, playbook = {"swarm.cluster.swarm_stack": stack | options}, project.with_name("play.yml")
+    playbook.write_text(json.dumps([{"hosts": "localhost", "gather_facts": False, "tasks": [task]}]))
+    command = [sys.executable, "-m", "ansible", "playbook", *arguments, "-i", ",", playbook]
+    return await asyncio.to_thread(subprocess.run, command, cwd=ROOT, input="", capture_output=True, text=True)
 
 
 def listed(engine):
@@ -273,11 +283,7 @@ async def test_the_module_adds_a_layer_to_a_folders_image(upgraded, deploy, proj
     (project / "compose.yaml").write_text("services: {web: {image: localhost/tiny, volumes: ['./app:/app:ro']}}")
     await deploy()
     (project / "app/line").write_text("two")
-    stack = {"name": "shop", "file": str(project / "compose.yaml"), "mode": "compose", "socket": str(upgraded.path)}
-    task = {"swarm.cluster.swarm_stack": {**stack, "wait": False}}
-    (tmp_path / "play.yml").write_text(json.dumps([{"hosts": "localhost", "gather_facts": False, "tasks": [task]}]))
-    command = [sys.executable, "-m", "ansible", "playbook", "-i", ",", tmp_path / "play.yml"]
-    done = await asyncio.to_thread(subprocess.run, command, cwd=ROOT, input="", capture_output=True, text=True)
+    done = await run_module(upgraded, project, wait=False)
     assert done.returncode == 0, done.stdout + done.stderr
     (image,) = folder_images(upgraded.store.view().all(Service)[0].spec.task_template)
     assert list(json.loads(file_in(manager, image, "/listings/1.json", tmp_path))["Files"]) == ["line"]
@@ -293,6 +299,21 @@ async def test_the_rollout_does_not_wait_for_the_note_of_a_build(deploy, door, m
     monkeypatch.setattr(door.node.image_upkeep, "note", note_late)
     await deploy()
     assert noted == ["shop"]
+
+
+async def test_the_classic_builder_builds_only_what_it_understands(deploy, door, project, laptop, manager, monkeypatch):
+    monkeypatch.setenv("DOCKER_BUILDKIT", "0")
+    (project / "app/.dockerignore").write_text("Dockerfile\nbulk\n")
+    (project / "app/Dockerfile").write_text("FROM localhost/tiny:1\nCOPY . /www\n")
+    manager.load_image()
+    await deploy()
+    assert manager.docker("run", "--rm", "shop-web", "ls", "-A", "/www") == "line"
+    before = listed(manager)
+    (project / "app/Dockerfile").write_text("FROM localhost/tiny:1\nRUN <<EOT\ntouch /built\nEOT\n")
+    assert "heredoc in line 2" in await deploy(code=1)
+    assert "heredoc in line 2" in await deploy("--builder=local", code=1)
+    assert "heredoc in line 2" in (await run_module(door, project)).stdout
+    assert listed(manager) == before
 
 
 async def test_a_chosen_host_builds(deploy, door, laptop, manager, tmp_path):
@@ -480,10 +501,6 @@ async def test_a_platform_that_cannot_be_built_for_is_refused(deploy):
     assert "with --no-build" in await deploy("--platform", "linux/amd64", "--no-build", code=1)
 
 
-async def test_the_module_plans_for_its_platform(swarm, project, tmp_path):
-    stack = {"name": "shop", "file": str(project / "compose.yaml"), "mode": "compose", "socket": str(swarm.path)}
-    task = {"swarm.cluster.swarm_stack": {**stack, "platform": "linux/s390x"}}
-    (tmp_path / "play.yml").write_text(json.dumps([{"hosts": "localhost", "gather_facts": False, "tasks": [task]}]))
-    command = [sys.executable, "-m", "ansible", "playbook", "--check", "-i", ",", tmp_path / "play.yml"]
-    done = await asyncio.to_thread(subprocess.run, command, cwd=ROOT, input="", capture_output=True, text=True)
+async def test_the_module_plans_for_its_platform(swarm, project):
+    done = await run_module(swarm, project, "--check", platform="linux/s390x")
     assert "is for linux/s390x" in " ".join(done.stderr.split()), done.stdout

@@ -225,6 +225,7 @@ def engine_facts(client_class):
         "engine_in_swarm": engineconfig.is_in_swarm_mode(info, {}),
         "engine_reload_losses": engineconfig.list_reload_losses(info),
         "container_ports": find_container_ports(containers),
+        "engine_log_driver": info.get("LoggingDriver") or "",
         "engine_firewall": (info.get("FirewallBackend") or {}).get("Driver") or "",
         "containers": sorted(container["Names"][0].lstrip("/") for container in containers if container.get("Names")),
     }

@@ -88,9 +88,12 @@ class Output:
 
     def json(self, value: object) -> None:
         """Print a value for programs."""
-        text = json.dumps(value, indent=2, ensure_ascii=self._for_json.encoding.lower() != "utf-8")
-        escaped = re.sub("[\x7f-\x9f\ud800-\udfff]", lambda it: f"\\u{ord(it[0]):04x}", text)  # controls and bad bytes
-        print(escaped, file=self._for_json, flush=True)
+        text = json.dumps(value, indent=2, ensure_ascii=False)
+        print(text if self.can_print(text) else json.dumps(value, indent=2), file=self._for_json, flush=True)
+
+    def can_print(self, text: str) -> bool:
+        """Return whether a document arrives unchanged, and in UTF-8. Otherwise it needs its format's escapes."""
+        return harmless(text).encode(self._for_json.encoding, "replace").decode(errors="replace") == text
 
     def confirm(self, question: str, given: bool) -> None:
         """Raise ClientError unless the user agrees, or has done so with --yes."""

@@ -1,5 +1,6 @@
 """Compose's top-level `jobs`, and jobs that lose their schedule, from the file to the agent's store."""
 
+import io
 import json
 
 import pytest
@@ -8,6 +9,7 @@ from msgspec.structs import replace
 
 from swarm_agent.manager.ends.records import find_open_run
 from swarm_agent.model.objects import FeatureLevel, Service
+from swarm_cli.main import main
 
 from .test_history import shop
 from .test_job_verbs import declare_job
@@ -119,3 +121,12 @@ async def test_an_older_cluster_refuses_what_it_would_run(shop, has_jobs):
     await shop.door.store.update(lambda tx: [tx.update(replace(it, level=6)) for it in tx.all(FeatureLevel)])
     write(shop) if has_jobs else shop.write(1, UNSCHEDULED)
     assert "level 7" in await shop("deploy", code=1) and not has_begun(shop)
+
+
+@pytest.mark.parametrize("form", ["yaml", "json"])
+@pytest.mark.parametrize(("encoding", "text"), [("ascii", "Müller"), ("latin-1", "Müller"), ("utf-8", "ü\x85\x9b")])
+def test_config_escapes_what_its_output_cannot_carry(tmp_path, monkeypatch, form, encoding, text):
+    (tmp_path / "compose.yaml").write_text(json.dumps({"services": {"web": {"image": "web", "user": text}}}))
+    monkeypatch.setattr("sys.stdout", out := io.TextIOWrapper(io.BytesIO(), encoding))
+    assert main(["-f", str(tmp_path / "compose.yaml"), "config", "--format", form]) == 0
+    assert yaml.safe_load(out.buffer.getvalue())["services"]["web"]["user"] == text

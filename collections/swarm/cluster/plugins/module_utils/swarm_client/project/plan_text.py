@@ -174,7 +174,11 @@ def _diff_option(key: str, old: Any, new: Any) -> Iterator[str]:
 def _format_value(value: Any) -> str:
     if isinstance(value, list):
         return ", ".join(map(_format_value, value))
-    return re.sub(r"(@sha256:[0-9a-f]{12})[0-9a-f]+", r"\1", value) if isinstance(value, str) else json.dumps(value)
+    return (
+        re.sub(r"(@sha256:[0-9a-f]{12})[0-9a-f]+", r"\1", value)
+        if isinstance(value, str)
+        else json.dumps(value, ensure_ascii=False)
+    )
 
 
 def format_addresses(addresses: list[Json], urls: list[Json], stack: str) -> list[str]:

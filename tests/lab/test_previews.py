@@ -40,7 +40,8 @@ def story(lab, tmp_path_factory):
     user = KeyUser(lab, home, "ci")
     with routers(first, [first]) as trust, closing(PrivateEngine()) as engine:
         engine.start()
-        stand_ins.load_into_engine(lab.home, engine.socket)
+        first.engine(f"save --output {home}/base.tar python:3.13-alpine", timeout=300)
+        engine.docker("load", "--input", f"{home}/base.tar")
         first.docker("node update --availability pause host2")
         admin.deploy()
         first.docker("node update --availability active host2")

@@ -17,6 +17,7 @@ from swarm_agent.model.volume import volume_labels
 from swarm_agent.model.volume.volumes import Volume
 from swarm_agent.store.view import Reader
 from swarm_client.rules import preview_names as names
+from swarm_client.rules.job_labels import CRON, ON_DEMAND
 from swarm_client.rules.words import format_size
 
 from .fields import Declared, privileges
@@ -91,7 +92,7 @@ def check_write(view: Reader, new: Declared, old: Declared | None = None) -> Non
     if isinstance(new, Service):
         earlier_limit = _read_memory(old.spec) if isinstance(old, Service) else 0  # the setting may be lower by now
         breaches += _check_size(new.spec, max(setup.settings.memory, earlier_limit))
-        breaches += [*_check_volumes(view, stack, new.spec), *_check_traffic(preview, new.spec)]
+        breaches += [*_check_volumes(view, stack, new.spec), *_check_ports_and_labels(preview, new.spec)]
     if breaches:
         refusal = Forbidden(f"not allowed in a preview: {'; '.join(dict.fromkeys(cause for _, cause in breaches))}")
         refusal.part = breaches[0][0]
@@ -156,12 +157,14 @@ def _check_volumes(view: Reader, stack: str, spec: ServiceSpec) -> Breaches:
         volumes.add(name)
 
 
-def _check_traffic(preview: Preview, spec: ServiceSpec) -> Breaches:
+def _check_ports_and_labels(preview: Preview, spec: ServiceSpec) -> Breaches:
     if spec.endpoint_spec is not None and spec.endpoint_spec.ports:
         yield "Ports", "the service publishes a port"
     for label in (*spec.labels, *spec.task_template.container.labels):
         if not names.is_wanted_label(label):
             yield label, f"the service has the label {label}"
+    if spec.labels.get(CRON, ON_DEMAND) != ON_DEMAND:
+        yield CRON, "the job has a schedule"
     wanted = routes.routing(spec.labels)
     for route in wanted.routes if wanted is not None else ():
         for host in (it for it in route.hosts if it not in preview.hosts):

@@ -54,9 +54,10 @@ services:
     mem_limit: 64m
     volumes: ["data:/data"]
     labels: {swarm.backup.repository: cluster, swarm.backup.password: key}
+jobs:
   invoices:
     image: web:1
-    deploy: {mode: replicated-job, labels: {swarm.job.cron: "@daily"}}
+    triggers: {schedule: [{cron: "@daily", missed_fires: skip}]}
 volumes: {data: {name: orders}}
 networks: {back: {name: backend}}
 secrets: {key: {environment: KEY, name: the_key}}
@@ -92,7 +93,7 @@ async def test_unchanged_files_give_a_confined_copy_whose_removal_leaves_nothing
     before, production = list_objects(shop), shop.spec()
     assert "shop--a_web" in await ci("deploy --preview a --dry-run") and list_objects(shop) == before
     told = await ci("deploy --preview a")
-    assert "does not get MAIL" in told and "invoices: left out" in told
+    assert "does not get MAIL" in told
     web, db, view = read_spec(shop, "shop--a_web"), read_spec(shop, "shop--a_db"), shop.door.store.view()
     container = web.task_template.container
     assert {"MAIL=none", "URL=https://a.preview.test/app", "SWARM_PREVIEW=a"} < set(container.env)
@@ -100,7 +101,8 @@ async def test_unchanged_files_give_a_confined_copy_whose_removal_leaves_nothing
     assert view.get(Network, web.task_template.networks[0].target).spec.name == "shop--a_back"
     assert db.task_template.container.mounts[0].source == "shop--a_orders"
     assert [it.task_template.resources.limits.memory_bytes >> 20 for it in (web, db)] == [512, 64]
-    assert web.labels["swarm.http.allow"] == "10.0.0.0/8" and not view.by_name(Service, "shop--a_invoices")
+    assert web.labels["swarm.http.allow"] == "10.0.0.0/8"
+    assert read_spec(shop, "shop--a_invoices").labels["swarm.job.cron"] == "@manual"
     [listed], [row] = json.loads(await ci("preview ls --json")), rows.list_rows(view)
     assert listed["URLs"] == row.urls == ["https://a.preview.test/", "https://api.a.preview.test/"]
     for kind, name, is_silent in (
@@ -121,9 +123,9 @@ async def test_the_branchs_file_counts_and_the_verbs_work(shop, ci):
     await ci("deploy --preview a")
     environment = read_spec(shop, "shop--a_web").task_template.container.env
     assert shop.count(Service) == 1 and "KEY=of-previews" in environment and "production" not in str(environment)
-    for line in ("rollback --yes", "restart", "stop", "start", "ps", "history", "explain web", "maintenance status"):
+    for line in ("rollback --yes", "restart", "stop web", "start", "ps", "history", "explain web", "job ls"):
         await ci(f"--preview a {line}")
-    assert shop.count(Service) == 2 and "KEY" in await ci("--preview a env ls")
+    assert shop.count(Service) == 3 and "KEY" in await ci("--preview a env ls")
     assert "one replica" in await ci("--preview a scale web=2", code=1)
     assert "-p shop-previews" in await ci("--preview a env set A=b", code=1)
 
@@ -163,6 +165,9 @@ async def test_an_administrator_cannot_write_past_the_rules(shop):
         write(spec, path, value)
         answer = await shop.door.call("POST", f"/services/shop--a_web/update?version={own['Version']['Index']}", spec)
         assert answer[0] == 403, (path, value, answer)
+    job = (await shop.door.call("GET", "/services/shop--a_invoices"))[1]["Spec"] | {"Name": "shop--a_mails"}
+    job["Labels"]["swarm.job.cron"] = "@daily"
+    assert "has a schedule" in str(await shop.door.call("POST", "/services/create", job))
     for kind in ("secrets", "configs", "networks"):
         for name, stack in (("shop_x", "shop--a"), ("shop--a_x", "shop"), ("shop--b_x", "shop--b")):
             body = {"Name": name, "Labels": {STACK: stack}}

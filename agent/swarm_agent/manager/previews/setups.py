@@ -115,7 +115,8 @@ def _check_domain(view: Reader, project: str, domain: str) -> None:
 def _check_names(view: Reader, project: str) -> None:
     """Nothing that exists may become part of a preview."""
     prefix, shared = project + names.SEPARATOR, names.name_set(project)
-    stacks = {stack_of(view, obj) for kind in (*NAMED, Volume, Deployment) for obj in view.all(kind)}
+    kinds: tuple[Kind, ...] = (*NAMED, Volume, Deployment)
+    stacks = {stack_of(view, obj) for kind in kinds for obj in view.all(kind)}
     known = {*stacks, *Owners(view).volume_names, *(it.stack for it in view.all(Variable))}
     known.update(obj.spec.name for kind in NAMED for obj in view.all(kind))
     known.update(stack for key in view.all(AccessKey) for stack in key.grant.stacks)

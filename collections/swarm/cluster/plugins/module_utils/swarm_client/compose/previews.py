@@ -17,11 +17,11 @@ from ..resources.previews import PreviewTarget, advise_variables
 from ..resources.stack_variables import Variables
 from ..resources.volumes import LABEL, MANAGED, SHARED
 from ..rules import preview_names as names
+from ..rules.job_labels import CRON, ON_DEMAND
 from .nodes import ComposeError, Findings, Node
 from .project import Project, load_project
 from .request import CLUSTER, DOT_ENV, SHELL, Request
 
-_SCHEDULE = "swarm.job.cron"
 _DROPPED_KEYS = ("ports", "logging", "scale", "mem_limit", "mem_reservation", "memswap_limit")
 _DROPPED_ROUTE_LABEL = re.compile(rf"swarm\.http\..*(redirect_from|header\.{names.ROBOTS[0]})", re.IGNORECASE)
 _PATH_VARIABLES = ("PWD", "HOME")
@@ -46,19 +46,13 @@ def load_preview(
     if ignored := sorted(asked.intersection(request.variables).difference(project.request.variables)):
         findings.warnings.append(f"the preview does not get {', '.join(ignored)}. {advise_variables(target)}")
     services = dict(project.document["services"].items())
-    scheduled = [name for name, service in services.items() if _SCHEDULE in _read_labels(service)]
-    services = {name: service for name, service in services.items() if name not in scheduled}
     hosts = _map_hosts(services, target["host"])
     environment = own | _list_service_urls(services, hosts)
     for name, service in services.items():
-        services[name] = _edit(
-            _confine_service(name, service, target, hosts),
-            environment=_edit(service["environment"], **environment),
-            depends_on=_edit(service["depends_on"], *scheduled),
-        )
+        confined = _confine_service(name, service, target, hosts)
+        services[name] = _edit(confined, environment=_edit(service["environment"], **environment))
     document = _edit(project.document, services=services, **_own_objects(project.document, target))
-    notes = [f"{', '.join(scheduled)}: left out, because a preview has no schedules."] if scheduled else []
-    return replace(project, document=document, notes=[*project.notes, *notes], preview=target)
+    return replace(project, document=document, triggers={}, preview=target)
 
 
 def _list_unset(environment: Node) -> list[str]:
@@ -173,6 +167,8 @@ def _confine_labels(labels: Node, hosts: Mapping[str, str]) -> Node:
         text = node.value or ""
         if names.HOST_LABEL.fullmatch(label):
             text = ",".join(dict.fromkeys(hosts.get(host, host) for host in _split_hosts(text)))
+        elif label == CRON:
+            text = ON_DEMAND
         elif label.startswith("swarm.http."):  # a redirect, a sign-in page or a header
             text = re.sub(r"(?<=https://)[\w.-]+", lambda found: hosts.get(found[0].lower(), found[0]), text)
         if names.is_wanted_label(label) and label != LABEL and not _DROPPED_ROUTE_LABEL.fullmatch(label):

@@ -13,7 +13,7 @@ ROBOTS = "x-robots-tag", "noindex, nofollow"
 OOM_SCORE = 1000  # the highest: without memory, the kernel kills previews first
 HOST_LABEL = re.compile(r"swarm\.http\.(routes\.[^.]+\.)?host")
 
-_UNWANTED = ("swarm.backup.", "swarm.job.", "swarm.publish.", "swarm.http.certificate", "swarm.http.send_proxy")
+_UNWANTED = ("swarm.backup.", "swarm.publish.", "swarm.http.certificate", "swarm.http.send_proxy")
 _PLAIN = re.compile(r"[a-z0-9]+(-[a-z0-9]+)*")
 _HASHED = re.compile(r"(.*-)?[0-9a-f]{8}")
 

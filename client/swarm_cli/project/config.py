@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import argparse
-from functools import partial
 from typing import Any
 
 import yaml
@@ -68,9 +67,10 @@ def config(session: Session, options: argparse.Namespace, output: Output) -> Non
     elif options.form == "json" and not options.quiet:
         output.json(document)
     elif not options.quiet:
-        dump = partial(yaml.safe_dump, _without_nulls(document), sort_keys=False)
-        readable = dump(allow_unicode=True)
-        output.line((readable if output.can_print(readable) else dump()).rstrip("\n"))
+        text = yaml.safe_dump(_without_nulls(document), sort_keys=False, allow_unicode=True)
+        if not output.can_print(text):
+            text = yaml.safe_dump(_without_nulls(document), sort_keys=False)
+        output.line(text.rstrip("\n"))
 
 
 def _without_empty(entries: Json) -> Json:

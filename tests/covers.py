@@ -36,7 +36,7 @@ ROWS = (
     ("A/*proof* A/backups/scratch/* L/*proof* S/cluster/verify.py", "real_proofs"),
     ("A/*backup* L/*backup* S/*backup*", "backups backup_host cluster_backups cluster_repository damage restic"),
     ("A/*offsite* A/*backups/* P/*offsite* S/*offsite*", "offsite_copy"),
-    ("A/*offsite* A/backups/key_rights* A/backups/s3_bucket*", "offsite_rights"),
+    ("A/*offsite* A/backups/key_rights* A/backups/s3_bucket*", "offsite_rights ceph_rights"),
     ("A/manager/backups/* S/cluster/recover.py", "search_hosts"),
     ("S/cluster/* A/manager/explain.py A/model/service/extensions.py", "beyond"),
     (

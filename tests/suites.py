@@ -41,6 +41,7 @@ ROWS = (
     ("tests/unit/backups/test_offsite_copy.py", "deep"),
     ("tests/unit/backups/test_offsite_rights.py", "deep"),
     ("tests/unit/backups/test_search_hosts.py", "deep"),
+    ("tests/unit/backups/test_ceph_rights.py", "deep"),  # downloads Ceph
     ("tests/unit/volumes/test_rounds.py", "deep"),  # downloads the oldest rsync
     ("tests/unit/collection/test_laptops.py", "deep"),  # asks the package index
     ("tests/unit/status/notifications/test_receivers.py", "test"),  # downloads ntfy

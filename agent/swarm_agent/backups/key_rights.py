@@ -98,7 +98,18 @@ def _find_way_past_versioning(bucket: S3Bucket, version: str) -> str:
     for name, words in _SETTINGS.items():
         if not bucket.send_request("PUT", query={name: ""}, body=_CONTENT).is_denied:
             return f"the server does not forbid the keys to change the bucket's {words}, on which old versions depend"
+    if _may_delete_policy(bucket):
+        return (
+            "the keys may be able to delete the bucket's policy, and then old versions; "
+            "use keys of a user who does not own the bucket, and allow only what backups need"
+        )
     return ""
+
+
+def _may_delete_policy(bucket: S3Bucket) -> bool:
+    """Return whether the keys have wide rights that only the bucket's policy may limit. To try it would do the harm."""
+    policy = bucket.send_request("GET", query={"policy": ""})
+    return policy.status != HTTPStatus.NOT_FOUND and (not policy.is_denied or bucket.may_be_owned())
 
 
 def _describe_expiry(bucket: S3Bucket) -> str:

@@ -30,6 +30,8 @@ REQUEST_ERRORS = (OSError, ValueError, http.client.HTTPException, ElementTree.Pa
 
 _DEFAULT_REGION = "us-east-1"
 _AMAZON = "s3.amazonaws.com"
+_MINIO_OWNER = "02d6176db174dc93cb1b899f7c6078f08654445fe8cf1b6ce98d8855f66bdbf4"
+"""MinIO's buckets have no owners. It lists all that a user may read, under this fixed id."""
 
 
 class S3Answer(NamedTuple):
@@ -93,6 +95,16 @@ class S3Bucket:
             return answer
         self._region = region
         return self._send_once(method, url, body, headers or {})
+
+    def may_be_owned(self) -> bool:
+        """Return whether the keys' account may own the bucket. No policy of a bucket hides it from its owner's list."""
+        answer = self._send_once("GET", self._url._replace(path="/", query=""), b"", {})
+        if not answer.is_success:
+            return not answer.is_denied
+        listing = ElementTree.fromstring(answer.body)
+        if listing.findtext("{*}Owner/{*}ID") == _MINIO_OWNER:
+            return False
+        return any(name.text == self._name for name in listing.iterfind("{*}Buckets/{*}Bucket/{*}Name"))
 
     def _send_once(self, method: str, url: SplitResult, body: bytes, headers: Mapping[str, str]) -> S3Answer:
         if url.netloc == _AMAZON:

@@ -17,6 +17,7 @@ from .test_deploy import NODES
 
 OLD, NEW = ({"ContainerSpec": {"Image": image, "StopGracePeriod": 600 * SECOND}} for image in ("old", "new"))
 BAD = {"State": "failed", "Evidence": "/ answered 500"}
+VOLUME = {"Type": "volume", "Source": "data", "Target": "/var/lib/mysql"}
 GOOD = {"State": "passed", "Evidence": "no visitors; / answered 200"}
 
 
@@ -139,6 +140,21 @@ def test_bad_answers_may_end_when_another_service_has_started(stage):
         setup=lambda age: run_well(age) if age > 30 else make_scene(),
     )
     assert rollout.statuses["web"].evidence == GOOD["Evidence"]
+
+
+@pytest.mark.parametrize(
+    ("container", "patience"),
+    [({}, 20), ({"Mounts": [VOLUME]}, 100), ({"Mounts": [VOLUME], "Healthcheck": {"Test": ["CMD", "true"]}}, 20)],
+)
+def test_bad_answers_may_last_while_a_new_database_without_a_health_check_sets_itself_up(stage, container, patience):
+    template = {"ContainerSpec": container}
+    with pytest.raises(ClientError, match="does not work"):
+        stage.deploy(
+            timeout=300,
+            web=lambda _age: make_scene(make_task("new"), check=BAD),
+            db=lambda _age: make_scene(make_task("db", spec=template), template=template),
+        )
+    assert stage.now == pytest.approx(patience, abs=1)
 
 
 def test_a_rollback_for_bad_answers_reports_the_evidence_the_new_log_and_the_schema(stage):

@@ -88,6 +88,13 @@ def runs_once(service: Json) -> bool:
     )
 
 
+def may_set_up_data(service: Json) -> bool:
+    """Return whether a new service may count as ready while it still creates its data, as a database does."""
+    mounts = read(service, "Spec.TaskTemplate.ContainerSpec.Mounts") or ()
+    has_data = any(mount.get("Type") != "tmpfs" and not mount.get("ReadOnly") for mount in mounts)
+    return has_data and not _has_health_check(service) and not runs_once(service)
+
+
 def is_early(task: Json) -> bool:
     """Return whether a task's container runs and waits for its health check."""
     is_starting = (task["Status"]["State"], task["DesiredState"]) == ("starting", "running")

@@ -31,6 +31,8 @@ POLL = 0.15  # seconds
 FRESH = 1.0  # seconds for which a look at the services counts as the present
 RECOVERY = 10.0
 """Seconds that a service with bad answers gets once all others are ready. It may have needed one of them."""
+FIRST_RECOVERY = 90.0
+"""The same for a new service, if another new one may still create its database."""
 STOP_GRACE = 10.0  # seconds; the engine's default
 
 Show = Callable[[dict[str, Status]], None]
@@ -305,9 +307,17 @@ class Rollout:
         """Fail the services that still answer badly when nothing else is left to wait for."""
         is_last = all(status.state == READY or status.answers_badly for status in self.statuses.values())
         suspects = [short for short, status in self.statuses.items() if status.answers_badly and is_last]
-        if self._recovery.measure(suspects, self._observed_at) >= RECOVERY:
-            for short in suspects:
-                self.statuses[short] = replace(self.statuses[short], state=FAILED)
+        waited = self._recovery.measure(suspects, self._observed_at)
+        created = [short for short, change in self._due.items() if not change.current]
+        for short in suspects:
+            status = self.statuses[short]
+            slow = [it for it in created if it not in suspects and progress.may_set_up_data(self.services[it])]
+            is_patient = short in created and bool(slow)
+            if waited >= (FIRST_RECOVERY if is_patient else RECOVERY):
+                self.statuses[short] = replace(status, state=FAILED)
+            elif is_patient:
+                reason = f"waiting up to {FIRST_RECOVERY:g} s for {slow[0]}, which has no health check"
+                self.statuses[short] = replace(status, text=f"{status.text}; {reason}")
 
     def _make_failure(self, short: str, cause: str) -> ClientError:
         if short == SITE:

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import re
 from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import TypeVar
@@ -51,7 +52,7 @@ PUSH = "/swarm-agent/v1/images/push"
 REGISTRY_TIMEOUT = 40.0  # seconds; the engine itself gives up after 15 s for HTTPS and 15 s for HTTP
 LOCAL_TIMEOUT = 2.0  # seconds to wait for Docker Hub if an image with a name like "app" was built on this host
 LONGEST_BUILD = 24 * 3600.0  # seconds
-_POSTGRES = ("PG_MAJOR=", "PGDATA=", "PGTARGET=")  # other variables may be secret
+_POSTGRES = re.compile("(PG_MAJOR|PG_VERSION|PGDATA|PGTARGET)=|PATH=.*/postgresql/")  # other variables may be secret
 _MANIFEST = "application/vnd.docker.distribution.manifest.v2+json"
 
 
@@ -232,7 +233,7 @@ async def _one(reference: str, engine: EngineHttp) -> list[HostImage]:
         return [HostImage(error="the host does not have it")]
     volumes = sorted(info.config.volumes or ()) if info.config is not None else []
     variables = info.config.env if info.config is not None else None
-    postgres = [entry for entry in variables or () if entry.startswith(_POSTGRES)]
+    postgres = [entry for entry in variables or () if _POSTGRES.match(entry)]
     return [HostImage(tags=info.repo_tags or [], id=info.id, size=info.size, volumes=volumes, postgres=postgres)]
 
 

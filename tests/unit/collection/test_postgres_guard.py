@@ -6,7 +6,7 @@ import re
 
 import pytest
 
-from swarm_agent.api import folders
+from swarm_agent.api import folders, images
 from swarm_agent.worker import postgres_folders
 from swarm_client.deploy.data.postgres import guess_image
 from tests.unit.api.kit import NODE_ID, HttpEngine
@@ -19,8 +19,20 @@ CONFIGS = {
     "16": {"Env": ["PG_MAJOR=16", f"PGDATA={DATA}"], "Volumes": {DATA: {}}},
     "17": {"Env": ["PG_MAJOR=17", f"PGDATA={DATA}", "TOKEN=hunter"], "Volumes": {DATA: {}}},
     "18": {"Env": ["PG_MAJOR=18", f"PGDATA={HOME}/18/docker"], "Volumes": {HOME: {}}},
-    "auto": {"Env": ["PG_MAJOR=18", "PGTARGET=18.0", f"PGDATA={HOME}/18/docker"], "Volumes": {HOME: {}}},
+    "auto": {
+        "Env": ["PG_MAJOR=18", "PGTARGET=18.0", "PG_VERSION=18.0", f"PGDATA={HOME}/18/docker"],
+        "Volumes": {HOME: {}},
+    },
 }
+for tag, version in {
+    "alpine": "",
+    "stretch": "-1.pgdg90+1",
+    "bullseye": "-1.pgdg110+1",
+    "trixie": "-1.pgdg13+1",
+}.items():
+    CONFIGS[f"17-{tag}"] = CONFIGS["17"] | {"Env": [*CONFIGS["17"]["Env"], f"PG_VERSION=17.9{version}"]}
+for major in (17, 18):  # as timescaledb-ha
+    CONFIGS[f"ha{major}"] = {"Env": [f"PATH=/usr/lib/postgresql/{major}/bin:/usr/bin", f"PGDATA={DATA}"]}
 
 
 def make_database(folder, version):
@@ -33,10 +45,12 @@ class Host:
 
     def __init__(self, swarm, volumes):
         self.swarm, self.volumes, self.images = swarm, volumes, {}
+        self.moved_tags = {}
 
     def answer(self, request, path):
         kind, _, name = path[1:].removesuffix("/json").partition("/")
         if kind == "distribution":
+            name = self.moved_tags.get(name, name)
             digest = f"sha256:{name.partition('@')[0].encode().hex():0>64}"
             return {"Descriptor": {"digest": digest}, "Platforms": []}
         if path == "/images/create":
@@ -83,6 +97,7 @@ async def live(host):
     ("image", "more", "cause"),
     [
         ("own:16", {}, "PostgreSQL 16 cannot open"),
+        ("own:ha18", {}, "PostgreSQL 18 cannot open"),
         ("own:18", {}, "would start empty"),
         ("own:18", {"labels": {"swarm.volumes.scratch": "all"}}, "in no volume"),
         ("own:18", {"mount": f"a:{HOME}"}, "folder 18/docker of volume shop_a"),
@@ -184,6 +199,58 @@ async def test_the_deployed_spec_stands_in_for_data_that_cannot_be_read(host, mo
 async def test_an_access_key_gets_the_same_answers(live, ci):  # noqa: F811
     live.swarm = ci
     assert "would start empty" in await live.deploy("own:17", environment={"PGDATA": f"{DATA}/new"}, code=1)
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "mount"),
+    [
+        ("17-alpine", "17-trixie", f"a:{DATA}"),
+        ("17-trixie", "17-alpine", f"b:{DATA}"),
+        ("17-stretch", "17-bullseye", f"a:{DATA}"),
+        ("17-alpine", "ha17", f"a:{DATA}"),
+        ("17-trixie", "auto", f"a:{HOME}"),
+    ],
+)
+async def test_another_order_of_text_needs_its_own_consent(host, old, new, mount):
+    await host.deploy(f"own:{old}")
+    for volume in ("shop_a", "shop_b"):
+        make_database(host.volumes / volume, 17)
+    assert "--allow collation:db" in await host.deploy(f"own:{new}", mount, "--allow-database-change", code=1)
+    await host.deploy(f"own:{new}", mount, "--allow collation:db")
+    assert "indexes" not in await host.deploy(f"own:{new}.1", mount)
+
+
+async def test_the_order_of_text_does_not_matter_without_data(host):
+    await host.deploy("own:17-trixie")
+    await host.deploy("own:17-alpine")
+    make_database(host.volumes / "shop_a", 17)
+    await host.deploy("own:17-trixie", f"b:{DATA}", "--allow database:db")
+
+
+async def test_a_tag_that_moves_to_another_debian_gives_a_warning_and_so_does_the_way_back(host):
+    host.moved_tags["postgres:17"] = "postgres:17-bullseye"
+    await host.deploy("postgres:17")
+    make_database(host.volumes / "shop_a", 17)
+    host.moved_tags["postgres:17"] = "postgres:17-trixie"
+    assert "C library" not in await host.deploy("postgres:17")
+    assert re.search("C library .*not checked", await host.deploy("postgres:17", flags="--pull --dry-run"))
+    assert "from Debian 11 to Debian 13" in await host.deploy("postgres:17", flags="--pull")
+    del host.images[next(iter(host.images))]
+    assert "from Debian 13 to Debian 11" in await host.swarm("rollback --yes")
+
+
+async def test_the_tags_tell_the_c_library_if_an_older_agent_does_not(host, monkeypatch):
+    monkeypatch.setattr(images, "_POSTGRES", re.compile("PG_MAJOR=|PGDATA="))
+    await host.deploy("postgres:17-alpine")
+    make_database(host.volumes / "shop_a", 17)
+    assert "collation:db" in await host.deploy("pgvector/pgvector:pg17", code=1)
+
+
+async def test_a_new_project_does_not_get_version_18_with_the_mount_of_17(host):
+    assert f"mount at {HOME} instead" in await host.deploy("postgres:18", code=1)
+    await host.deploy("postgres:18", flags="--dry-run", environment={"PGDATA": DATA})
+    await host.deploy("postgres:18", flags="--dry-run", command="pg_dump")
+    await host.deploy("postgres:18", f"a:{HOME}")
 
 
 def test_only_a_known_tag_names_a_version():

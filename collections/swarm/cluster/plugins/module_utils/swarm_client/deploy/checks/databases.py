@@ -1,4 +1,4 @@
-"""Stops a deployment or a rollback that would separate PostgreSQL from its data.
+"""Stops a deployment or a rollback that would separate PostgreSQL from its data, or spoil its indexes.
 
 It asks the hosts about images and volumes, and data/postgres.py decides. A deployment plans again after its pulls and
 builds, so this check sees each new image before a service changes.
@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Callable, Iterator
+from dataclasses import replace
 from functools import cache, partial
 
 from ...api.answers import Json
@@ -28,9 +29,17 @@ DATABASE = Kind(
     "database",
     Severity.CONSENT,
     "the service",
-    "PostgreSQL would start empty, or on the data of another major version.",
+    "PostgreSQL would start empty, on the data of another major version, or with a mount that it refuses.",
     flag="allow_database_change",
 )
+COLLATION = Kind(
+    "collation",
+    Severity.CONSENT,
+    "the service",
+    "PostgreSQL's new image sorts text differently, so its indexes would miss rows.",
+)
+_RELOAD = "Keep an image of the same system, or dump and load the data as docs/how-to/postgres-upgrade.md shows."
+_REINDEX = "Rebuild the indexes afterwards, as docs/how-to/postgres-upgrade.md shows."
 _ADVICE = "Keep the image, the mount and PGDATA that fit the data, or upgrade as docs/how-to/postgres-upgrade.md shows."
 
 
@@ -38,41 +47,63 @@ def check_databases(
     services: Services, state: State, plan: Plan, at: Locate, pull: Callable[[str], None] | None = None
 ) -> Iterator[Finding]:
     """Yield the services whose server and data may not fit. `pull` fetches an unknown image."""
-    for short, change in plan.services.items():
-        text, severity = _judge_service(services, state, plan, change, pull)
-        if severity is Severity.CONSENT:
-            yield Finding(DATABASE, short, at(short, "Image", text), _ADVICE)
-        elif text:
-            yield Finding(DATABASE, short, text, "", severity)
+    for change in plan.services.values():
+        for found in _check_service(services, state, plan, change, pull):
+            if found.severity is Severity.CONSENT:
+                yield replace(found, fact=at(change.short, "Image", found.fact))
+            elif found.severity is Severity.WARNING:
+                yield replace(found, fact=f"service {change.name}: {found.fact}")
+            else:
+                yield found
 
 
-def _judge_service(
+def _check_service(
     services: Services, state: State, plan: Plan, change: DeclareService, pull: Callable[[str], None] | None
-) -> tuple[str, Severity]:
+) -> Iterator[Finding]:
     former = read(change.current or state.departed.get(change.name), "Spec")
     specs = [former, change.spec] if former else [change.spec]
     has_storage = any(any(postgres.locate_mounts(spec).values()) for spec in specs)
     is_same = former and _list_inputs(former) == _list_inputs(change.spec)
     is_unbuilt = change.short in state.images and not state.images[change.short].reference
     if not has_storage or is_same or is_unbuilt or mode_of(change.spec).endswith("-job"):
-        return "", Severity.NOTE
+        return
     reference = read(change.spec, IMAGE)
     image = _read_image(services, state, reference)
     if image and not postgres.describe_server(change.spec, image):
-        return "", Severity.NOTE
+        return
     former_image = _read_image(services, state, read(former, IMAGE)) if former else None
     old = postgres.describe_server(former, former_image) if former_image else None
-    if old and not image and pull:
+    if old and pull and (not image or image.is_guess):
         with contextlib.suppress(ClientError):
             pull(reference)
         image = _read_image(services, state, reference)
     if old and not image:
-        return f"The PostgreSQL version of {change.short} is not checked until a host has its new image.", Severity.NOTE
+        text = f"The PostgreSQL version of {change.short} is not checked until a host has its new image."
+        yield Finding(DATABASE, change.short, text, "", Severity.NOTE)
     new = postgres.describe_server(change.spec, image, change.short in plan.unread) if image else None
     if new is None:
-        return "", Severity.NOTE
-    text, needs_consent = postgres.judge_change(old, new, specs, cache(partial(_read_volume, services, state)))
-    return (text, Severity.CONSENT) if needs_consent else (text and f"service {change.name}: {text}", Severity.WARNING)
+        return
+    read_volume = cache(partial(_read_volume, services, state))
+    text, needs_consent = postgres.judge_change(old, new, specs, read_volume)
+    if needs_consent:
+        yield Finding(DATABASE, change.short, text, _ADVICE)
+    elif text:
+        yield Finding(DATABASE, change.short, text).to_warning()
+    if old and reference != read(former, IMAGE):
+        finding = _compare_libraries(change.short, old, new)
+        if finding and postgres.inherits_indexes(old, new, specs, read_volume):
+            yield finding
+
+
+def _compare_libraries(short: str, old: postgres.Server, new: postgres.Server) -> Finding | None:
+    verdict = postgres.judge_libraries(old.library, new.library)
+    if verdict is None:
+        text = f"The C library of {short} is not checked until the hosts report it for the old and the new image."
+        return Finding(COLLATION, short, text, "", Severity.NOTE)
+    text, needs_consent = verdict
+    if needs_consent:
+        return Finding(COLLATION, short, text, _RELOAD)
+    return Finding(COLLATION, short, text, _REINDEX).to_warning() if text else None
 
 
 def _list_inputs(spec: Json) -> list[object]:

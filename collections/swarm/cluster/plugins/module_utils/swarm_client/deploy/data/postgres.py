@@ -2,6 +2,9 @@
 
 The official image, and each image that is built on it, names its version in PG_MAJOR and its data folder in PGDATA.
 It creates an empty database if that folder has no file PG_VERSION, and exits if the file names another version.
+
+Indexes keep text in the order of the image's C library, and miss rows under another order. The variable PG_VERSION
+tells the library: it is 17.9 on Alpine, and 17.9-1.pgdg13+1 on Debian 13.
 """
 
 from __future__ import annotations
@@ -24,6 +27,9 @@ _KNOWN_TAG = re.compile(
     r"(?:docker\.io/)?(?:(?:library/)?postgres:|postgis/postgis:|pgvector/pgvector:(?:[0-9.]+-)?pg)"
     r"([1-9][0-9]|9\.[0-6])(?![0-9])"
 )
+_MAJOR_IN_PATH = re.compile(r"/usr/lib/postgresql/([0-9.]+)/bin")  # the folder of Debian's and Ubuntu's packages
+_DEBIAN_IN_VERSION = re.compile(r"\.pgdg([89]|[1-7][0-9])0?\+")  # up to Debian 12, also with a zero: pgdg120
+_NEW_ORDER = 10  # this Debian brought glibc 2.28, which changed the order even of ASCII text
 
 ReadVolume = Callable[[str], "dict[str, str] | None"]
 """Returns the version of each data folder in a volume by its path, or None if the volume cannot be read."""
@@ -35,6 +41,21 @@ class ImageFacts:
 
     variables: Sequence[str] = ()
     folders: Sequence[str] = ()
+    is_guess: bool = False
+
+
+@dataclass(frozen=True)
+class Library:
+    """An image's C library. `debian` is the release that it comes from, if that is known."""
+
+    name: str
+    debian: int | None = None
+
+    def __str__(self) -> str:
+        return f"Debian {self.debian}" if self.debian else self.name
+
+
+_MUSL, _GLIBC = Library("Alpine"), Library("Debian or Ubuntu")
 
 
 @dataclass(frozen=True)
@@ -59,6 +80,7 @@ class Server:
     place: Place | None
     upgrades_itself: bool
     has_own_command: bool  # it may be a client, such as a loop around pg_dump
+    library: Library | None
 
 
 def guess_image(reference: str) -> ImageFacts | None:
@@ -67,8 +89,21 @@ def guess_image(reference: str) -> ImageFacts | None:
         return None
     major = found[1]
     if float(major) >= _NEW_LAYOUT:
-        return ImageFacts([f"PG_MAJOR={major}", f"PGDATA={HOME}/{major}/docker"], [HOME])
-    return ImageFacts([f"PG_MAJOR={major}", f"PGDATA={HOME}/data"], [f"{HOME}/data"])
+        return ImageFacts([f"PG_MAJOR={major}", f"PGDATA={HOME}/{major}/docker"], [HOME], is_guess=True)
+    return ImageFacts([f"PG_MAJOR={major}", f"PGDATA={HOME}/data"], [f"{HOME}/data"], is_guess=True)
+
+
+def _identify_library(variables: dict[str, str], reference: str) -> Library | None:
+    version = variables.get("PG_VERSION", "")
+    if debian := _DEBIAN_IN_VERSION.search(version):
+        return Library(_GLIBC.name, int(debian[1]))
+    if _MAJOR_IN_PATH.search(variables.get("PATH", "")):
+        return _GLIBC
+    if version and "-" not in version:
+        return _MUSL
+    if _KNOWN_TAG.match(reference):  # no host has the image, or its agent does not report these variables
+        return _MUSL if "alpine" in reference else _GLIBC
+    return None
 
 
 def locate_mounts(spec: Json) -> dict[str, Place | None]:
@@ -90,7 +125,8 @@ def describe_server(spec: Json, image: ImageFacts, will_keep_folders: bool = Fal
     """Return None unless the image is PostgreSQL. With `will_keep_folders`, the spec does not have the mounts for the
     image's VOLUMEs yet, because the image must be pulled first."""
     container, of_image = read(spec, "TaskTemplate.ContainerSpec"), parse_environment(image.variables)
-    major = of_image.get("PG_MAJOR", "")
+    in_path = _MAJOR_IN_PATH.search(of_image.get("PATH", ""))  # timescaledb-ha has no PG_MAJOR
+    major = of_image.get("PG_MAJOR") or (in_path[1] if in_path else "")
     folder = parse_environment(container.get("Env")).get("PGDATA") or of_image.get("PGDATA")
     if not folder or not _MAJOR.fullmatch(major):
         return None
@@ -103,7 +139,8 @@ def describe_server(spec: Json, image: ImageFacts, will_keep_folders: bool = Fal
         place = Place(mounted.volume, clean_path(mounted.path + folder.removeprefix(target)))
     program = (container.get("Args") or ["postgres"])[0]
     has_own_command = bool(container.get("Command")) or not (program == "postgres" or program.startswith("-"))
-    return Server(major, folder, place, "PGTARGET" in of_image, has_own_command)  # pgautoupgrade sets PGTARGET
+    library = _identify_library(of_image, container["Image"])
+    return Server(major, folder, place, "PGTARGET" in of_image, has_own_command, library)  # pgautoupgrade sets PGTARGET
 
 
 def find_databases(old: Server | None, new: Server, specs: list[Json], read_volume: ReadVolume) -> dict[Place, str]:
@@ -130,15 +167,46 @@ def _can_upgrade(server: Server, place: Place) -> bool:
     return place == server.place or is_home
 
 
+def _has_outdated_mount(server: Server, spec: Json) -> bool:
+    """Return whether the official image would refuse to create a database, because nothing would use that mount."""
+    has_new_layout = float(server.major) >= _NEW_LAYOUT and server.folder == f"{HOME}/{server.major}/docker"
+    return has_new_layout and not server.has_own_command and f"{HOME}/data" in locate_mounts(spec)
+
+
+def inherits_indexes(old: Server, new: Server, specs: list[Json], read_volume: ReadVolume) -> bool:
+    """Return whether the new server would open the old server's database, or what may be a copy of it."""
+    databases = find_databases(old, new, specs, read_volume)
+    return any(databases[it] == old.major and (it == new.place or _can_upgrade(new, it)) for it in databases)
+
+
+def judge_libraries(old: Library | None, new: Library | None) -> tuple[str, bool] | None:
+    """Return what the change does to indexes, or "", and whether that needs consent. Return None if that is unknown."""
+    if old is None or new is None:
+        return None
+    if old.name == new.name and _GLIBC in (old, new):
+        return None
+    if old == new:
+        return "", False
+    change = f"the image changes from {old} to {new}"
+    if old.debian and new.debian and (old.debian < _NEW_ORDER) == (new.debian < _NEW_ORDER):
+        return (
+            f"{change}, whose C library may sort text differently: indexes can miss rows, and CREATE DATABASE can fail",
+            False,
+        )
+    return f"{change}, whose C library sorts text differently: PostgreSQL's indexes would miss rows", True
+
+
 def judge_change(old: Server | None, new: Server, specs: list[Json], read_volume: ReadVolume) -> tuple[str, bool]:
     """Return what would happen to the database, or "" if nothing would, and whether that needs the user's consent."""
     if old and (old.major, old.place) == (new.major, new.place):
         return "", False
     databases = find_databases(old, new, specs, read_volume)
     current = old.place if old and old.place in databases else None
+    subject = f"PostgreSQL {new.major}"
+    if not databases and _has_outdated_mount(new, specs[-1]):
+        return f"{subject} does not start with a mount at {HOME}/data: it needs the mount at {HOME} instead", True
     if not databases or (new.has_own_command and not current):
         return "", False
-    subject = f"PostgreSQL {new.major}"
     place = new.place if new.place and new.place in databases else current or next(iter(databases))
     data = f"the PostgreSQL {databases[place]} data in {place}"
     if read_volume(place.volume) is None:

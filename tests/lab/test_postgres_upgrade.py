@@ -7,13 +7,15 @@ import yaml
 
 from tests import docs_commands
 from tests.support import deploying
-from tests.support.postgres_majors import NEW, OLD, build_image
+from tests.support.postgres_majors import NEW, OLD, WITH_NEW_LIBRARY, build_image
 
 pytestmark = [pytest.mark.lab(count=2), pytest.mark.story, pytest.mark.timeout(900)]
 
 PAGE = docs_commands.ROOT / "docs/how-to/postgres-upgrade.md"
 BEFORE, AFTER = re.findall(r"```yaml\n(.*?)```", PAGE.read_text(), re.DOTALL)
-IMAGES = {"postgres:17": "database:old", "postgres:18": "database:new"}  # these names do not give the version away
+# These names do not give the version away.
+IMAGES = {"postgres:17-trixie": "database:old", "postgres:18-trixie": "database:new"}
+*UPGRADE, GO_BACK, REINDEX, REFRESH = docs_commands.of_page(PAGE.name, ".*")
 ON_THE_WORKER = {"update_config": {"monitor": "1s"}, "placement": {"constraints": ["node.role==worker"]}}
 AS_APPLICATION = "swarm exec db psql postgres://app:secret@127.0.0.1/shop -Atqc"
 
@@ -74,8 +76,7 @@ def test_a_copy_asks_a_person_before_it_overwrites_a_file_of_the_task(shop):
 
 
 def test_the_recipe_keeps_rows_and_passwords_and_has_a_way_back(shop):
-    *steps, going_back = docs_commands.of_page(PAGE.name, ".*")
-    for command in steps:
+    for command in UPGRADE:
         if command.startswith("swarm deploy"):
             assert not shop.running("web")
             write_project(shop, AFTER)
@@ -84,5 +85,33 @@ def test_the_recipe_keeps_rows_and_passwords_and_has_a_way_back(shop):
     assert read_version_and_rows(shop) == f"{NEW}|1001" and shop.running("web")
     assert f"without what PostgreSQL {NEW} wrote" in shop.type("swarm rollback 1 --yes", code=1)
     write_project(shop, BEFORE)
-    shop.type(going_back)
+    shop.type(GO_BACK)
     assert read_version_and_rows(shop) == f"{OLD}|1000"
+
+
+def test_a_tag_that_moves_to_another_c_library_warns_and_the_recipe_repairs_the_indexes(shop):
+    words = "CREATE TABLE words (word text PRIMARY KEY); INSERT INTO words SELECT chr(generate_series(65, 122))"
+    look_up = "SELECT count(*) FROM generate_series(65, 122) n WHERE (SELECT true FROM words WHERE word = chr(n))"
+    count = f"{AS_APPLICATION} 'SET enable_seqscan = off; {look_up}' 2> /dev/null"
+    create = "swarm exec db psql -c 'CREATE DATABASE other'"
+    shop.type(f"{AS_APPLICATION} '{words}'")
+    shop.write("moved/Dockerfile", WITH_NEW_LIBRARY.format(old="database:old", new="database:new"))
+    shop.manager.docker("build", "--tag", "database:old", str(shop.folder / "moved"), timeout=600)
+    assert "from Debian 12 to Debian 14" in shop.type("swarm deploy --pull 2>&1")
+    assert int(shop.type(count)) < 58 and "collation version mismatch" in shop.type(create, code=1)
+    for command in (REINDEX, REFRESH, create):
+        shop.type(command)
+    assert shop.type(count) == "58"
+
+
+def test_the_recipe_for_a_copied_database_reads_a_password_file_and_never_clears_the_password(shop):
+    [recipe] = docs_commands.of_page("undo.md", ".*ALTER USER.*")
+    shop.type("swarm exec db sh -c 'echo filed > /tmp/secret; touch /tmp/empty'")
+    for variable, file, code, password in (
+        ("set", "", 0, "set"),
+        ("", "secret", 0, "filed"),
+        ("", "empty", 2, "filed"),
+    ):
+        variables = f"-e POSTGRES_PASSWORD={variable} -e POSTGRES_PASSWORD_FILE=/tmp/{file}"
+        shop.type(recipe.replace("-p staging exec", f"exec {variables}"), code=code)
+        assert shop.type(f"swarm exec db psql postgres://postgres:{password}@127.0.0.1 -Atc 'SELECT 1'") == "1"

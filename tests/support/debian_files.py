@@ -29,6 +29,7 @@ def archive_of(name, packages, programs, files=(), trees=(), without="^$", clash
         root, partial = Path(scratch) / "root", Path(scratch) / "files.tar"
         options = ["--quiet", "--variant=extract", f"--include={packages}", '--aptopt=APT::Sandbox::User "root"']
         options += [f"--keyring={DEBIAN_KEYS}", *(f"--dpkgopt=path-exclude=/{path}" for path in clashing)]
+        options.append('--aptopt=Acquire::Check-Valid-Until "false"')  # the package lists of sid expire after a week
         subprocess.run(["mmdebstrap", *options, release, root], check=True, timeout=900)
         for folder in ("lib", "lib64"):  # from trixie on, the packages have only /usr
             if not (root / folder).exists() and (root / "usr" / folder).exists():

@@ -11,6 +11,7 @@ from datetime import datetime
 from swarm_client.api.answers import Json
 from swarm_client.api.errors import ClientError
 from swarm_client.resources.patch import read
+from swarm_client.rules.patterns import ContextWindow
 from swarm_client.rules.values import SECOND
 from swarm_client.transport.streams import SYSTEM, open_stream
 
@@ -33,6 +34,7 @@ class EngineLog:
     problem: str = ""
     is_read: bool = False  # by a thread, now
     is_over: bool = False
+    window: ContextWindow[Line] | None = None
     stamps: list[str] = field(default_factory=list)  # the times of the lines that log_drops.py has yet to check
 
     def resume_after(self, stamp: str, follow: bool = False) -> None:

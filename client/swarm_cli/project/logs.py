@@ -32,7 +32,7 @@ from swarm_client.rules.typed_times import CLOCK_SKEW, EXAMPLES, format_timestam
 from swarm_client.rules.values import SECOND
 from swarm_client.rules.words import join_names
 
-from .log_drops import BEGINNING, END, describe_drops
+from .log_drops import DropWatch
 from .log_purge import purge_stack
 from .log_streams import EngineLog, Line
 from .stack import Stack
@@ -108,7 +108,6 @@ class _Reader:
         self.logs: dict[str, EngineLog] = {}
         self._colours: dict[str, str] = {}
         self._width = 0
-        self._windows: dict[str, ContextWindow[Line]] = {}  # by task
         self._times = {"since": format_timestamp(options.since), "until": format_timestamp(options.until)}
 
     def find(self, services: list[Json], tail: str) -> None:
@@ -132,21 +131,19 @@ class _Reader:
         self._width = max(self._width, len(name))
         return self._colours.setdefault(name, _COLOURS[len(self._colours) % len(_COLOURS)])
 
-    def begin_search(self) -> Search:
+    def begin_search(self, **changes: object) -> Search:
         stack, options = self._stack, self._options
         names = [name.replace(".", "-") for name in options.services]
-        return Search(
-            stack.client,
-            stack.name,
-            services=",".join([*(f"{stack.name}_{name}" for name in names), *names]),  # not all have the prefix
-            tasks=options.task,
-            slot=options.index,
-            **self._times,
-            grep=options.grep.pattern if options.grep else None,
-            context=options.around or None,
-            tail=options.tail,
-            requests=options.requests,
-        )
+        query = {
+            "services": ",".join([*(f"{stack.name}_{name}" for name in names), *names]),  # not all have the prefix
+            "tasks": options.task,
+            "slot": options.index,
+            "grep": options.grep.pattern if options.grep else None,
+            "context": options.around or None,
+            "tail": options.tail,
+            "requests": options.requests,
+        }
+        return Search(stack.client, stack.name, **{**query, **self._times, **changes})
 
     def show_past(self, search: Search | None) -> int:
         """Print the lines that exist now, and return their number."""
@@ -166,7 +163,7 @@ class _Reader:
         if pattern is None:
             yield from log.lines(follow)
             return
-        window = self._windows.setdefault(log.task["ID"], ContextWindow(size, lambda it: (it[0], it[1], SEPARATOR)))
+        window = log.window = log.window or ContextWindow[Line](size, lambda it: (it[0], it[1], SEPARATOR))
         for line in log.lines(follow):
             yield from window.select([line], [0] if pattern.search(COLOURS.sub("", line[2])) else [])
 
@@ -203,7 +200,7 @@ class _Reader:
                 lines.put(line)
             log.is_read = False
 
-        watched = dict(self.logs)  # a log stays here after its task, until its reader has ended
+        drops = DropWatch(self._stack.name, self.logs, self.begin_search, self._options.since / SECOND)
         is_behind = False
         while is_behind or not 0 < self._options.until < time.time_ns():
             for log in (it for it in self.logs.values() if not it.is_read and not it.is_over):
@@ -220,29 +217,16 @@ class _Reader:
                 if not listed and self._stack.manager.uses_key:
                     caller.require_stack(self._stack.client, self._stack.name)
                 self.find([it for it in listed if not names or self._stack.short(it) in names], "all")
-                self._warn_of_drops(watched, finds_drops)
+                if finds_drops:
+                    self._output.warn(drops.check(self.logs))
+                else:
+                    for log in self.logs.values():
+                        log.stamps.clear()
             except ClientError as error:
                 if caller.has_lost_access(error):
                     raise ClientError(error.reason) from None
                 self._output.warn([f"{error.reason}; trying again"])
                 time.sleep(10 * POLL)
-
-    def _warn_of_drops(self, watched: dict[str, EngineLog], finds_drops: bool) -> None:
-        for task_id in self.logs.keys() - watched.keys():
-            watched[task_id] = self.logs[task_id]
-            watched[task_id].stamps.append(BEGINNING)
-        gone = [task_id for task_id, log in watched.items() if task_id not in self.logs and not log.is_read]
-        for task_id in gone:
-            watched[task_id].stamps.append(END)
-        if finds_drops:
-            since, until = self._options.since / SECOND, self._times["until"]
-            self._output.warn(describe_drops(self._stack, watched.values(), since, until))
-        else:
-            for log in watched.values():
-                log.stamps.clear()
-        for task_id in gone:
-            del watched[task_id]
-            self._windows.pop(task_id, None)
 
 
 def logs(session: Session, options: argparse.Namespace, output: Output) -> None:

@@ -2,11 +2,13 @@
 
 import io
 import json
+import random
 
 import pytest
 import yaml
 from msgspec.structs import replace
 
+from swarm_agent.manager.control.services import update_service
 from swarm_agent.manager.ends.records import find_open_run
 from swarm_agent.model.objects import FeatureLevel, Service
 from swarm_cli.main import main
@@ -130,3 +132,19 @@ def test_config_escapes_what_its_output_cannot_carry(tmp_path, monkeypatch, form
     monkeypatch.setattr("sys.stdout", out := io.TextIOWrapper(io.BytesIO(), encoding))
     assert main(["-f", str(tmp_path / "compose.yaml"), "config", "--format", form]) == 0
     assert yaml.safe_load(out.buffer.getvalue())["services"]["web"]["user"] == text
+
+
+async def test_no_way_back_to_a_version_without_the_schedule_runs_the_job(shop):
+    def count_runs():
+        return shop.door.store.view().by_name(Service, "shop_report").job_status.job_iteration.index
+
+    await shop.deploy(1, UNSCHEDULED)
+    await shop.deploy(2, declare_job())
+    shop.write(2, {"report": {"image": "report"}})
+    assert "cannot become replicated" in await shop("deploy", code=1)
+    assert "report" in await shop("rollback --yes") and count_runs() == 0
+    job = shop.door.store.view().by_name(Service, "shop_report")
+    await shop.door.store.update(
+        lambda tx: update_service(tx, job.id, job.version.index, job.spec, random.Random(0), rollback="previous")
+    )
+    assert count_runs() == 0 and read_labels(shop) == {"cron": "@manual"}

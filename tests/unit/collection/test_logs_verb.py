@@ -3,7 +3,7 @@
 import asyncio
 import re
 import time
-from types import SimpleNamespace
+from functools import partial
 
 import msgspec
 import pytest
@@ -16,11 +16,11 @@ from swarm_agent.model.stack.logs import KeptRequest
 from swarm_agent.model.times import rfc3339
 from swarm_agent.worker.engine_calls import Container
 from swarm_agent.worker.observe import describe_failed_probe
-from swarm_cli.project.log_drops import BEGINNING, END, describe_drops
+from swarm_cli.project.log_drops import BEGINNING, END, DropWatch
 from swarm_cli.project.log_streams import EngineLog
 from swarm_client.api.client import Client
 from swarm_client.api.errors import ApiError
-from swarm_client.resources.logs import PATH, read_last_lines
+from swarm_client.resources.logs import PATH, Search, read_last_lines
 from tests.unit.api.kit import NODE_ID, make_node
 from tests.unit.logs.kit import Host
 
@@ -161,7 +161,17 @@ async def test_the_warning_of_a_follower_has_the_command_for_the_skipped_lines(s
         container.say(number, at=start + number)
         stamps[str(number)] = rfc3339(start + number)
     log = EngineLog("", {"ID": "ddd"}, "web.1", {}, stamps=[stamps[it] for it in arrived])
-    stack = SimpleNamespace(client=Client(shop.door.path), name="shop")
-    warnings = await asyncio.to_thread(list, describe_drops(stack, [log], 0, "0"))
+    watch = DropWatch("shop", {"ddd": log}, partial(Search, Client(shop.door.path), "shop"), 0)
+    warnings = await asyncio.to_thread(list, watch.check({"ddd": log}))
     outputs = [await shop(re.search("`swarm (.*)`", it)[1] + " --no-log-prefix") for it in warnings]
     assert "".join(outputs).split() == list(printed) and log.stamps == [stamps[arrived[-1]]]
+
+
+async def test_a_follower_names_a_task_that_came_and_went_but_not_one_that_is_listed_late(shop, host, monkeypatch):
+    monkeypatch.setattr("swarm_cli.project.log_drops.ROUND", 0)
+    watch = DropWatch("shop", {}, partial(Search, Client(shop.door.path), "shop"), 0)
+    for task in ("brief", "late"):
+        (await host.run(task)).say("hello")
+    assert await asyncio.to_thread(list, watch.check({})) == []
+    [warning] = await asyncio.to_thread(list, watch.check({"late": EngineLog("", {"ID": "late"}, "web.1", {})}))
+    assert "--task brief`" in warning

@@ -14,7 +14,7 @@ all:
     # swarm_agent_settings: {}
     # swarm_agent_page: ""
     # swarm_agent_archive: ""
-    # swarm_agent_tools: ["rsync", "restic", "ssh", "git", "buildx"]
+    # swarm_agent_tools: ["rsync", "restic", "ssh", "tar", "gzip", "git", "buildx"]
     # swarm_backup_folders: ["/var/backups", "/mnt"]
     # swarm_unlock_key: ""
     # swarm_router: false

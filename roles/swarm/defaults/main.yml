@@ -23,7 +23,7 @@ swarm_agent_page: ""
 swarm_agent_archive: >-
   {{ agent_archive if q("ansible.builtin.varnames", "^agent_archive$")
      else "" }}
-swarm_agent_tools: ["rsync", "restic", "ssh", "git", "buildx"]
+swarm_agent_tools: ["rsync", "restic", "ssh", "tar", "gzip", "git", "buildx"]
 swarm_backup_folders: ["/var/backups", "/mnt"]
 swarm_unlock_key: ""
 swarm_router: false

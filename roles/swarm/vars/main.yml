@@ -74,11 +74,11 @@ swarm_variables:
   swarm_agent_tools:
     description: >-
       Programs to install: C(rsync) moves volumes, C(restic) backs them up, C(ssh) reaches SFTP servers, and builds use
-      C(git) and C(buildx). A host that cannot get one works without it.
+      the others. A host that cannot get one works without it.
     type: list
     elements: str
-    choices: [rsync, restic, ssh, git, buildx]
-    default: [rsync, restic, ssh, git, buildx]
+    choices: [rsync, restic, ssh, tar, gzip, git, buildx]
+    default: [rsync, restic, ssh, tar, gzip, git, buildx]
   swarm_backup_folders:
     description: >-
       Folders on the hosts below which backups of volumes may be stored. The agent's sandbox keeps other folders

@@ -97,6 +97,17 @@ def test_what_needs_buildkit(text, arguments, need):
     assert find_buildkit_need(text, arguments).removesuffix(" of the Dockerfile") == need
 
 
+def test_a_cli_from_a_snap_gets_a_folder_that_it_can_read(translate, tmp_path, monkeypatch):
+    build = translate({"bin/snap": ""})
+    (tmp_path / "bin/snap").chmod(0o755)
+    (tmp_path / "bin/docker").symlink_to("snap")
+    (tmp_path / "snap/docker/common").mkdir(parents=True)
+    monkeypatch.setenv("PATH", str(tmp_path / "bin"))
+    monkeypatch.setenv("HOME", str(tmp_path))
+    with copy_context({"tags": ["web"]}, build, build.arguments, True) as (_option, context):
+        assert Path(context).is_relative_to(tmp_path / "snap/docker/common")
+
+
 def test_a_hosts_cli_gets_the_files_and_the_logins_for_one_build(translate, tmp_path, monkeypatch):
     auth = base64.b64encode(b"me:it's {secret}").decode()
     build = translate({"config.json": json.dumps({"auths": {"registry.test": {"auth": auth}}})})

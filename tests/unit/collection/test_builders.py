@@ -316,6 +316,19 @@ async def test_the_classic_builder_builds_only_what_it_understands(deploy, door,
     assert listed(manager) == before
 
 
+async def test_the_cli_of_debian_12_uses_its_own_buildkit_where_needed(deploy, project, manager, monkeypatch):
+    monkeypatch.setenv("PATH", "/usr/bin", prepend=os.pathsep)
+    monkeypatch.delenv("DOCKER_BUILDKIT")
+    if "version 20.10" not in manager.docker("--version"):
+        pytest.skip("this machine has a newer docker CLI")
+    manager.load_image()
+    (project / "app/Dockerfile").write_text("FROM localhost/tiny:1\nCOPY --chmod=750 line /\n")
+    await deploy()
+    assert manager.docker("run", "--rm", "shop-web", "stat", "-c%a", "/line") == "750"
+    (project / "app/Dockerfile").write_text("FROM localhost/tiny:1\nRUN <<EOT\nenv A=1\nEOT\n")
+    assert "unknown instruction: EOT" in await deploy(code=1)
+
+
 async def test_a_chosen_host_builds(deploy, door, laptop, manager, tmp_path):
     door.node.engines["other"] = laptop.socket
     await door.store.update(lambda tx: tx.create(make_node("other", "host2")))

@@ -25,6 +25,8 @@ TOOLS = {
     "rsync": Tool({"apt": "rsync", "dnf": "rsync"}, "volumes cannot move to or from this host, or be backed up here"),
     "restic": Tool({"apt": "restic", "dnf": "restic"}, "volumes cannot be backed up or restored here"),
     "ssh": Tool({"apt": "openssh-client", "dnf": "openssh-clients"}, "backups cannot go to an SFTP server"),
+    "tar": Tool({"apt": "tar", "dnf": "tar"}, "build contexts cannot be unpacked here"),
+    "gzip": Tool({"apt": "gzip", "dnf": "gzip"}, "build contexts cannot be unpacked here"),
     "git": Tool({"apt": "git", "dnf": "git-core"}, "images cannot be built from Git URLs here"),
     "buildx": Tool({"apt": "docker-buildx", "dnf": "docker-buildx"}, "this host's docker CLI cannot use BuildKit"),
 }

@@ -6,6 +6,7 @@
 from __future__ import annotations
 
 import contextlib
+import os
 from dataclasses import replace
 from typing import Any
 
@@ -263,6 +264,7 @@ class Stack(Declaration):
         environment = BUILD_ENVIRONMENT | pin_api_version(Client(socket))
         recipe, command = self._desired.builds[digest], [*docker, *arguments]
         if not recipe["folder"]:
+            environment |= build_script.request_buildkit(recipe, os.environ)
             answer = self.module.run_command([*docker, *build_script.BUILDER_PROBE], environ_update=environment)[1]
             if is_classic := not build_script.shows_buildkit(answer):
                 build_script.require_classic_support(recipe, "this host")

@@ -159,7 +159,7 @@ options:
         module warns and continues. O(state=absent) does not remove them.
     type: list
     elements: str
-    choices: [rsync, restic, ssh, git, buildx]
+    choices: [rsync, restic, ssh, tar, gzip, git, buildx]
     default: []
     version_added: 0.5.0
 seealso:

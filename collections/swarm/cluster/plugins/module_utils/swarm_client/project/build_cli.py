@@ -7,6 +7,7 @@ import contextlib
 import hashlib
 import json
 import os
+import shutil
 import subprocess
 import tempfile
 from collections.abc import Iterator, Mapping, Sequence
@@ -57,7 +58,7 @@ def copy_context(recipe: Recipe, build: Build, command: list[str], has_buildkit:
     if not isinstance(build.context, Context):
         yield command
         return
-    with tempfile.TemporaryDirectory(prefix="swarm-build.") as root:
+    with tempfile.TemporaryDirectory(prefix="swarm-build.", dir=_choose_temporary_folder()) as root:
         try:
             build.context.copy(root)
             for path in () if has_buildkit else build_script.list_classic_omissions(command):
@@ -70,6 +71,13 @@ def copy_context(recipe: Recipe, build: Build, command: list[str], has_buildkit:
         except OSError as error:
             raise ClientError(f"cannot copy the files of {recipe['tags'][0]} to {root}: {error}") from None
         yield [word.replace(f"{FILES}/{CONTEXT}", context).replace(FILES, root) for word in command]
+
+
+def _choose_temporary_folder() -> str | None:
+    """Return a folder that the docker CLI can read. A snap has its own /tmp, and the usual one may be in memory."""
+    is_snap = os.path.basename(os.path.realpath(shutil.which("docker") or "docker")) == "snap"
+    preferred = os.path.expanduser("~/snap/docker/common") if is_snap else os.environ.get("TMPDIR") or "/var/tmp"
+    return preferred if os.access(preferred, os.W_OK) else None
 
 
 def export_docker_config() -> str:

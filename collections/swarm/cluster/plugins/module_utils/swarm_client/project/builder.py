@@ -17,7 +17,7 @@ from ..api.client import SOCKET
 from ..api.errors import ClientError
 from ..compose.builds import Build
 from ..deploy.desired import Recipe
-from ..deploy.image.build_script import BUILDER_PROBE
+from ..deploy.image.build_script import BUILDER_PROBE, request_buildkit
 from ..deploy.image.images import BUILD_ENVIRONMENT, build_command
 from .build_cli import copy_context, pack_context, uses_buildkit
 
@@ -204,6 +204,7 @@ class LocalBuilder:
             for base in recipe["bases"]:
                 self._build_image(base)
             environment = {**self._engine.environment, **build.environment, **BUILD_ENVIRONMENT}
+            environment |= request_buildkit(recipe, environment)
             command = ["docker", *build_command(recipe, [own, *recipe["tags"]], self._pull)]
             has_buildkit = uses_buildkit(["docker", *BUILDER_PROBE], environment)
             with copy_context(recipe, build, command, has_buildkit) as located:

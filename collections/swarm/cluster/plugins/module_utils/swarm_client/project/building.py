@@ -23,7 +23,7 @@ from ..deploy.data.folder_reading import find_folder_base
 from ..deploy.data.project_folders import format_folder
 from ..deploy.desired import LOCAL, Desired, Options
 from ..deploy.image.build_host import open_host_socket
-from ..deploy.image.build_script import BUILDER_PROBE, HEARTBEAT, write_build_script
+from ..deploy.image.build_script import BUILDER_PROBE, HEARTBEAT, request_buildkit, write_build_script
 from ..deploy.image.images import BUILD_ENVIRONMENT, BuildFailed
 from ..deploy.image.uploading import count_present_layers, upload_image
 from ..rules.words import format_size
@@ -113,26 +113,28 @@ class Building:
         build, path = self._builds[digest], self._options.builder_socket
         engine = [f"--host=unix://{path}"] if path else self._find_manager().list_docker_options()
         settings = BUILD_ENVIRONMENT | pin_api_version(Client(path) if path else self._find_manager().client)
+        settings |= request_buildkit(recipe, os.environ)
         environment = {**strip_endpoint_variables(), **build.environment, **settings}
         command = ["docker", *engine, *arguments]
         if recipe["folder"]:
             with pack_context(subject, build) as archive:
                 return self._run_docker(subject, command, environment, archive, is_shown=False)
         has_buildkit = uses_buildkit(["docker", *engine, *BUILDER_PROBE], environment)
-        if not has_buildkit and (login := self._find_buildkit_login(build)):
+        if not has_buildkit and (login := self._find_buildkit_login(build, settings)):
             script = write_build_script([*login.docker, *arguments], settings, docker_config=export_docker_config())
             with pack_context(subject, build, script) as archive:
                 return self._run_docker(subject, login.wrap_command(RUN_SCRIPT), environment, archive)
         with copy_context(recipe, build, command, has_buildkit) as located:
             return self._run_docker(subject, located, environment)
 
-    def _find_buildkit_login(self, build: Build) -> Tunnel | None:
+    def _find_buildkit_login(self, build: Build, settings: dict[str, str]) -> Tunnel | None:
         """Return the ssh login to the manager, if the CLI there can run this build with BuildKit."""
         login = self._find_manager().tunnel
         wants_classic = os.environ.get("DOCKER_BUILDKIT", "").lower() in ("0", "false")
         if not login or wants_classic or build.local or self._options.builder_socket:
             return None
-        return login if uses_buildkit(login.wrap_command([*login.docker, *BUILDER_PROBE])) else None
+        probe = ["env", *map("=".join, settings.items()), *login.docker, *BUILDER_PROBE]
+        return login if uses_buildkit(login.wrap_command(probe)) else None
 
     @cached_property
     def _local(self) -> LocalBuilder:

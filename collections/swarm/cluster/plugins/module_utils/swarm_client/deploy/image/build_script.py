@@ -46,6 +46,15 @@ printf %s {} > "$logins/config.json"
 """
 
 
+def request_buildkit(recipe: Recipe, environment: Mapping[str, str]) -> dict[str, str]:
+    """Return the variable with which CLI 20.10 uses its built-in BuildKit, if a build needs that and it suffices.
+
+    Other builds do without, because engine 20.10 limits only the classic builder's memory."""
+    needs_plugin = any(word.startswith(("--build-context=", "--no-cache-filter=")) for word in recipe["arguments"])
+    is_wanted = recipe.get("buildkit_need") and not needs_plugin and not environment.get("DOCKER_BUILDKIT")
+    return {"DOCKER_BUILDKIT": "1"} if is_wanted else {}
+
+
 def shows_buildkit(answer: str) -> bool:
     """Return whether a CLI with this answer to BUILDER_PROBE uses BuildKit, by its plugin or by itself."""
     return "--secret" in answer

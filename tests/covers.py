@@ -74,7 +74,10 @@ ROWS = (
     ("*/plugins/modules/* U/declare.py U/blob_module.py L/api/* L/resources/predictions.py", "module_rules"),
     ("A/volumes/foreign/* A/*survey* A/system/listeners.py L/*survey* L/*hosts_in_use*", "one_writer hosts_in_use"),
     ("A/*volume* L/*/volume* S/*volume*", "volumes volume_hosts rounds"),
-    ("A/logs/* A/*/log_* A/*/ends* A/*job* A/worker/ending.py S/project/log* S/project/job.py", "last_night engines"),
+    (
+        "A/logs/* A/*/log_* A/*/ends* A/*job* A/worker/ending.py S/project/log* S/project/job.py",
+        "task_logs last_night engines",
+    ),
     ("A/worker/*", "worker_engine task_files task_mounts engines"),
     ("A/*folder* A/worker/merg* A/worker/content* P/*folder* L/deploy/*/merges.py", "*_folders"),
     # The collection, the playbooks and the command

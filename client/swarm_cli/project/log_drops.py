@@ -40,20 +40,25 @@ class DropWatch:
     def __init__(self, stack: str, logs: Mapping[str, EngineLog], search: Callable[..., Search], since: float) -> None:
         self._stack, self._search, self._since = stack, search, since
         self._watched = dict(logs)  # a log stays here after its task, until its reader has ended
-        self._known = set(logs)
+        self._listed, self._known = logs, set(logs)
         self._suspects: set[str] = set()  # they get a round in which to appear
         self._looked_at = time.time()
 
-    def check(self, logs: Mapping[str, EngineLog]) -> Iterator[str]:
-        """Yield the new warnings. Call it with the present logs, before a new one is read. Raises ClientError."""
+    def note(self, logs: Mapping[str, EngineLog]) -> None:
+        """Take the present logs, before a new one is read."""
         for task in logs.keys() - self._known:
             logs[task].stamps.append(BEGINNING)
+        self._listed = logs
         self._watched.update(logs)
         self._known.update(logs)
-        gone = [task for task, log in self._watched.items() if task not in logs and not log.is_read]
+
+    def check(self) -> Iterator[str]:
+        """Yield the new warnings. It may run in another thread than `note`. Raises ClientError."""
+        watched = dict(self._watched)
+        gone = [task for task, log in watched.items() if task not in self._listed and not log.is_read]
         for task in gone:
-            self._watched[task].stamps.append(END)
-        due = [log for log in self._watched.values() if len(log.stamps) > 1]
+            watched[task].stamps.append(END)
+        due = [log for log in watched.values() if len(log.stamps) > 1]
         for start in range(0, len(due), TASKS_AT_ONCE):
             yield from self._check_files({log.task["ID"]: log for log in due[start : start + TASKS_AT_ONCE]})
         for task in gone:

@@ -201,12 +201,24 @@ class _Reader:
             log.is_read = False
 
         drops = DropWatch(self._stack.name, self.logs, self.begin_search, self._options.since / SECOND)
-        is_behind = False
+        checking, is_behind = threading.Thread(), False
+
+        def warn_of_drops() -> None:
+            if finds_drops:
+                with contextlib.suppress(ClientError):  # the next round checks the same lines
+                    self._output.warn(drops.check())
+            else:
+                for log in self.logs.values():
+                    log.stamps.clear()
+
         while is_behind or not 0 < self._options.until < time.time_ns():
             for log in (it for it in self.logs.values() if not it.is_read and not it.is_over):
                 self._output.warn(filter(None, [log.problem]))
                 log.is_read = True
                 threading.Thread(target=copy, args=(log,), daemon=True).start()
+            if not checking.is_alive():  # a silent host must not hold up the lines of the others
+                checking = threading.Thread(target=warn_of_drops, daemon=True)
+                checking.start()
             due, is_behind = time.monotonic() + POLL, False
             while (left := due - time.monotonic()) > 0:
                 with contextlib.suppress(queue.Empty):
@@ -217,16 +229,15 @@ class _Reader:
                 if not listed and self._stack.manager.uses_key:
                     caller.require_stack(self._stack.client, self._stack.name)
                 self.find([it for it in listed if not names or self._stack.short(it) in names], "all")
-                if finds_drops:
-                    self._output.warn(drops.check(self.logs))
-                else:
-                    for log in self.logs.values():
-                        log.stamps.clear()
+                drops.note(self.logs)
             except ClientError as error:
                 if caller.has_lost_access(error):
                     raise ClientError(error.reason) from None
                 self._output.warn([f"{error.reason}; trying again"])
                 time.sleep(10 * POLL)
+        if checking.is_alive():
+            checking.join()
+        warn_of_drops()
 
 
 def logs(session: Session, options: argparse.Namespace, output: Output) -> None:

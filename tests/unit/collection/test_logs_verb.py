@@ -162,7 +162,7 @@ async def test_the_warning_of_a_follower_has_the_command_for_the_skipped_lines(s
         stamps[str(number)] = rfc3339(start + number)
     log = EngineLog("", {"ID": "ddd"}, "web.1", {}, stamps=[stamps[it] for it in arrived])
     watch = DropWatch("shop", {"ddd": log}, partial(Search, Client(shop.door.path), "shop"), 0)
-    warnings = await asyncio.to_thread(list, watch.check({"ddd": log}))
+    warnings = await asyncio.to_thread(list, watch.check())
     outputs = [await shop(re.search("`swarm (.*)`", it)[1] + " --no-log-prefix") for it in warnings]
     assert "".join(outputs).split() == list(printed) and log.stamps == [stamps[arrived[-1]]]
 
@@ -172,6 +172,7 @@ async def test_a_follower_names_a_task_that_came_and_went_but_not_one_that_is_li
     watch = DropWatch("shop", {}, partial(Search, Client(shop.door.path), "shop"), 0)
     for task in ("brief", "late"):
         (await host.run(task)).say("hello")
-    assert await asyncio.to_thread(list, watch.check({})) == []
-    [warning] = await asyncio.to_thread(list, watch.check({"late": EngineLog("", {"ID": "late"}, "web.1", {})}))
+    assert await asyncio.to_thread(list, watch.check()) == []
+    watch.note({"late": EngineLog("", {"ID": "late"}, "web.1", {})})
+    [warning] = await asyncio.to_thread(list, watch.check())
     assert "--task brief`" in warning

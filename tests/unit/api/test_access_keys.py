@@ -247,6 +247,11 @@ async def test_the_modules_declare_a_key_with_check_mode_and_diff(manager: Door)
     assert (await run("swarm_access", True, **wanted))["changed"]
     assert (await run("swarm_access_info"))["access_keys"] == []
     assert [(await run("swarm_access", **wanted))["changed"] for _ in range(2)] == [True, False]
+    ends = [
+        await run("swarm_access", **wanted | {"expires": it}) for it in ("2998-01-01", "2998-01-01 01:00 +01:00", "9d")
+    ]
+    assert ends[0]["changed"] and not ends[1]["changed"] and "each run" in ends[2]["msg"]
+    await run("swarm_access", **wanted)
     diff = (await run("swarm_access", True, **wanted | {"role": "deploy"}))["diff"]
     assert (diff["before"]["Grant"]["Role"], diff["after"]["Grant"]["Role"]) == ("view", "deploy")
     refused = await run("swarm_access", **wanted | {"public_key": PRIVATE.decode()})

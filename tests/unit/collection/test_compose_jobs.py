@@ -148,3 +148,10 @@ async def test_no_way_back_to_a_version_without_the_schedule_runs_the_job(shop):
         lambda tx: update_service(tx, job.id, job.version.index, job.spec, random.Random(0), rollback="previous")
     )
     assert count_runs() == 0 and read_labels(shop) == {"cron": "@manual"}
+
+
+async def test_a_stored_variable_chooses_no_file_of_a_job(shop):
+    (shop.folder / "private.env").write_text("A=1")
+    write(shop, env_file="${FILE:-usual.env}")
+    await shop("env set FILE=private.env")
+    assert "cannot choose a path" in await shop("deploy", code=1)

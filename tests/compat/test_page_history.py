@@ -17,6 +17,7 @@ from swarm_agent.model.requests import InitRequest
 from swarm_agent.model.service.ends import EndCause, EndFacts, EndRecord, EndSubject
 from swarm_agent.model.stack.deployments import Deployment, DeploymentResult
 from swarm_agent.model.stack.logs import KeptRequest, LogPurge
+from swarm_agent.model.stack.previews import Preview
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import SECOND, rfc3339
 from swarm_agent.webui.run import serve_one_person
@@ -283,4 +284,22 @@ async def test_an_older_cluster_refuses_the_search_and_has_the_live_log(door):
         expect(page.get_by_role("alert")).to_contain_text("needs feature level 6")
 
     await door.store.update(lambda tx: set_level(tx, levels.V0_8 - 1))
+    await browse(door, look)
+
+
+async def test_a_preview_follows_its_project_with_its_link_and_its_end(door):
+    host = "pr-42.preview.test"
+    preview = Preview(id="blog--pr-42", project="blog", branch="pr-42", hosts=[host], seconds_left=86400)
+    labels = {"com.docker.stack.namespace": preview.id, "swarm.http.host": host}
+    spec = {"Name": f"{preview.id}_web", "Labels": labels, "TaskTemplate": {"ContainerSpec": {"Image": "web"}}}
+    assert (await door.call("POST", "/services/create", spec))[0] == 201
+    await door.store.update(lambda tx: tx.create(preview))
+
+    def look(page):
+        expect(page.locator(".stack h3")).to_contain_text(["blog", "pr-42", NAME])
+        expect(page.locator(".stack .preview a")).to_have_attribute("href", f"https://{host}/")
+        expect(page.locator(".stack .preview span")).to_have_text(re.compile(r"Preview, ends .*\d\d:\d\d"))
+        page.set_viewport_size({"width": 390, "height": 800})
+        assert not page.evaluate(BROKEN_WORDS)
+
     await browse(door, look)

@@ -64,6 +64,21 @@ def test_expiry_deletes_each_copy_also_on_hosts_that_were_off():
     simulate(scenario)
 
 
+def test_a_preview_ends_when_its_lost_host_is_removed():
+    async def scenario(world):
+        await open_preview(world, 3600)
+        await start_loop(world)
+        await create_database(world)
+        await world.until(lambda: world.running(DB))
+        owner = world.hosts[world.running(DB)[0]]
+        owner.power_off()
+        await world.wait(30)
+        await world.remove_node(owner)
+        await world.until(lambda: not world.view.all(Preview) and not world.view.all(Volume))
+
+    simulate(scenario)
+
+
 def test_no_task_starts_before_the_seeds_data():
     async def scenario(world):
         preview = await open_preview(world, 30)

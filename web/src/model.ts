@@ -123,7 +123,6 @@ export interface Happening {
 
 type Table<T> = Record<string, T>;
 
-/** What `event: state` brings. */
 export interface Preview {
   stack: string;
   project: string;
@@ -132,6 +131,7 @@ export interface Preview {
   ends: string;
 }
 
+/** What `event: state` brings. */
 export interface Overview {
   now: string;
   host: string;

@@ -60,10 +60,16 @@ def locate_variables(view: Reader, stack: str) -> str:
     return names.name_set(setup.id) if setup is not None else stack
 
 
+def find_owner(view: Reader, obj: Service | Volume) -> Preview | None:
+    """Return the preview that has a service or volume. Both its name and its label must say so."""
+    stack = names.read_stack(obj.name if isinstance(obj, Volume) else obj.spec.name)
+    return view.get(Preview, stack) if stack and stack_of(view, obj) == stack else None
+
+
 def is_discarded(view: Reader, volume: Volume) -> bool:
     """Return whether the volume belongs to a preview that was removed."""
-    preview = view.get(Preview, names.read_stack(volume.name))
-    return preview is not None and preview.is_removed and stack_of(view, volume) == preview.id
+    preview = find_owner(view, volume)
+    return preview is not None and preview.is_removed
 
 
 def require_open(view: Reader, stack: str) -> Preview | None:

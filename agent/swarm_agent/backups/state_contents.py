@@ -13,6 +13,7 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
+from swarm_agent.access import previews
 from swarm_agent.manager.backups import findings, jobs, offsite, sets
 from swarm_agent.manager.control import backup_plans
 from swarm_agent.manager.images import locations
@@ -115,7 +116,7 @@ def _unknown_volumes(view: Reader, place: str, keys: bytes, known: set[str]) -> 
 
 def without_volumes(view: Reader, place: str) -> SavedContents:
     """What the state alone tells. Pure."""
-    cluster, services = view.all(Cluster)[0], view.all(Service)
+    cluster, services = view.all(Cluster)[0], [it for it in view.all(Service) if not previews.find_owner(view, it)]
     reports = [router.report for router in view.all(RouterState)]
     return SavedContents(
         cluster_id=cluster.id,
@@ -198,6 +199,7 @@ async def _volumes(view: Reader, place: str, keys: bytes) -> list[SavedVolume]:
         return replace(found, snapshot=newest, problem="" if newest else "its repository has no backup of its data")
 
     owned = [it for it in view.all(Volume) if it.node_id and it.state is not VolumeState.REMOVING]
+    owned = [it for it in owned if not previews.find_owner(view, it)]  # a restore ends all previews
     saved = await asyncio.gather(*map(listed, sorted(owned, key=lambda it: it.name)))
     return [_add_set(view, volume, backups) for volume in saved]
 

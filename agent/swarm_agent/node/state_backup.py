@@ -15,6 +15,7 @@ from __future__ import annotations
 
 import asyncio
 import base64
+import random
 import secrets
 import socket
 from collections.abc import AsyncGenerator, Callable, Iterable, Iterator
@@ -28,11 +29,13 @@ from swarm_agent.identity.state import SavedState, StateFolder, first_manager
 from swarm_agent.manager.backups import offsite
 from swarm_agent.manager.backups.cluster_state import MIN_SECRET
 from swarm_agent.manager.gossip_keys import KEY_SIZE
+from swarm_agent.manager.previews.removal import begin_removal
 from swarm_agent.model import times
 from swarm_agent.model.backup import restoring
 from swarm_agent.model.errors import BadRequest, FailedPrecondition
 from swarm_agent.model.objects import Cluster, Node, NodeDescription
 from swarm_agent.model.specs import NodeSpec
+from swarm_agent.model.stack.previews import Preview
 from swarm_agent.pki import authority, locking, tls
 from swarm_agent.pki.authority import Identity
 from swarm_agent.pki.files import NodeCertificate
@@ -174,6 +177,8 @@ def give_up_hosts(tx: Tx, node_id: str, progress: str, gossip_key: bytes) -> Non
     for node in tx.all(Node):
         if node.id != node_id:
             tx.update(replace(node, status=replace(node.status, state="down", message="lost before the restore")))
+    for preview in tx.all(Preview):  # its data and images have no backups
+        begin_removal(tx, preview.id, random.SystemRandom())
     for cluster in tx.all(Cluster):
         spec = replace(cluster.spec, labels={**cluster.spec.labels, restoring.LABEL: progress})
         tx.update(replace(cluster, spec=spec, gossip_keys=[base64.b64encode(gossip_key).decode()], gossip_step=0))

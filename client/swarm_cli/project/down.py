@@ -75,7 +75,9 @@ def down(session: Session, options: argparse.Namespace, output: Output) -> None:
         plan.notes.append(
             "Visitors get 404 instead of the maintenance page. The next deployment shows the maintenance page again."
         )
-    if not named and list_variables(stack.client, stack.name):
+    if not named and options.preview:
+        plan.notes.append(f"The preview and its data stay; `swarm preview rm {options.preview}` removes them.")
+    elif not named and list_variables(stack.client, stack.name):
         plan.notes.append("The stored variables stay; `swarm env rm --all` deletes them.")
     output.heading(f"Taking down {', '.join(map(stack.short, named))} of {stack}" if named else f"Taking down {stack}")
     output.diff(format_plan(plan))

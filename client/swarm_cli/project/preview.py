@@ -116,11 +116,12 @@ def _describe_end(preview: Json) -> str:
 def remove_preview(session: Session, options: argparse.Namespace, output: Output) -> None:
     """Remove a preview with its services, volumes, images, secrets and logs. It is no error if it has gone already."""
     project, branch = find_project(options)[0], options.name
-    stack, others = names.name_stack(project, branch), previews.require_setup(session.client, project)["Previews"]
-    if all(it["Stack"] != stack for it in others):
-        output.warn([f"{project} has no preview {branch}; it has {', '.join(it['Branch'] for it in others) or 'none'}"])
+    setup = previews.require_setup(session.client, project)
+    if (found := previews.select_preview(setup, branch)) is None:
+        others = ", ".join(it["Branch"] for it in setup["Previews"])
+        output.warn([f"{project} has no preview {branch}; it has {others or 'none'}"])
         return
     ask_on_terminal(f"Remove preview {branch} of {project} with its data?", options.yes)
     with explain_wait(output.line, "Waiting for the hosts."):
-        output.warn(previews.remove_preview(session.client, stack, options.timeout))
+        output.warn(previews.remove_preview(session.client, found["Stack"], options.timeout))
     output.line(f"Removed preview {branch} of {project}.")

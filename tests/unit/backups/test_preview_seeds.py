@@ -6,8 +6,9 @@ from swarm_agent.model.backup.backups import BackupState
 from swarm_agent.model.levels import V0_9
 from swarm_agent.model.service.depends_on import STACK
 from swarm_agent.model.volume.volumes import Volume
+from swarm_agent.node.state_backup import give_up_hosts
 from swarm_client.resources.previews import DEFAULTS, PATH, SETUPS, build_settings
-from tests.unit.backups.bench import HOUR
+from tests.unit.backups.bench import HOUR, V1
 from tests.unit.backups.played_hosts import new_cluster
 
 
@@ -67,3 +68,27 @@ async def test_previews_take_turns_and_a_removal_ends_its_restores(cluster):
     cluster.slow = set()
     assert (await seed(cluster, "b"))["IsSeeded"]
     assert {it.name for it in cluster.store.view().all(Volume)} == {"db", "wal", "shop--b_db", "shop--b_wal"}
+
+
+async def test_the_seeds_own_backups_go_first_and_its_health_stays(cluster):
+    await cluster.update(schedule="@hourly")
+    await cluster.back_up()
+    await create(cluster)
+    for start_backup in (cluster.back_up, lambda: cluster.pass_time(HOUR)):
+        await cluster.call("POST", f"{PATH}/shop--a/seed")
+        assert cluster.state().job.for_preview
+        await start_backup()
+    assert len(cluster.made) == 3
+    health, cluster.failing = cluster.health(), {"db"}
+    assert (await seed(cluster))["Errors"] and cluster.health() == health
+
+
+async def test_a_lost_host_or_cluster_does_not_wait_for_a_previews_data(cluster):
+    await cluster.back_up()
+    await create(cluster)
+    await seed(cluster)
+    await cluster.power("host1", "down")
+    plan = str(await cluster.call("GET", f"{V1}/recovery/host1"))
+    assert "'wal'" in plan and "shop--a" not in plan
+    await cluster.store.update(lambda tx: give_up_hosts(tx, "host2", "begun", b"key"))
+    assert cluster.volume("shop--a_db").state == "removing" and cluster.volume().state == "ready"

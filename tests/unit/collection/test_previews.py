@@ -93,7 +93,12 @@ async def test_unchanged_files_give_a_confined_copy_whose_removal_leaves_nothing
     before, production = list_objects(shop), shop.spec()
     assert "shop--a_web" in await ci("deploy --preview a --dry-run") and list_objects(shop) == before
     told = await ci("deploy --preview a")
-    assert "does not get MAIL" in told
+    assert (
+        "does not get MAIL" in told
+        and "ports, reservations, swarm.http.redirect_from" in told
+        and "schedule of" in told
+    )
+    assert "write a" in await ci("preview rm shop--a", code=1)
     web, db, view = read_spec(shop, "shop--a_web"), read_spec(shop, "shop--a_db"), shop.door.store.view()
     container = web.task_template.container
     assert {"MAIL=none", "URL=https://a.preview.test/app", "SWARM_PREVIEW=a"} < set(container.env)
@@ -188,6 +193,14 @@ async def test_a_refused_preview_takes_no_place_and_the_set_up_can_allow_a_harml
     shop.write(1, cap_add=["NET_ADMIN"], env_file="prod.env")
     assert "--allow untracked:prod.env" in await ci("deploy --preview a --dry-run", code=1)
     await ci("deploy --preview a --allow untracked:prod.env")
+
+
+async def test_an_env_file_in_a_build_context_needs_consent(shop):
+    (shop.folder / "Dockerfile").write_text("FROM scratch\nCOPY . .")
+    shop.write(1, build=".")
+    assert "--allow untracked:.env" in await shop("deploy --preview a --dry-run", code=1)
+    (shop.folder / ".dockerignore").write_text(".env")
+    await shop("deploy --preview a --dry-run")
 
 
 async def test_at_the_limits_existing_previews_still_update(shop, ci):

@@ -71,9 +71,9 @@ def is_lost(view: Reader, node_id: str) -> bool:
 
 
 def begin_job(tx: Tx, volume: Volume, job: Job) -> None:
-    """Give the volume this job. It replaces a copy job, and the job of a lost host. Raises Conflict."""
+    """Give the volume this job. It replaces one that gives way, and the job of a lost host. Raises Conflict."""
     state = require_state(tx, volume)
-    if state.job is not None and state.job.action is not JobAction.COPY:
+    if state.job is not None and not state.job.gives_way:
         host = records.hostname(tx, state.job.node_id)
         if not is_lost(tx, state.job.node_id):
             raise HasJob(

@@ -7,6 +7,7 @@ from functools import partial
 
 from msgspec.structs import replace
 
+from swarm_agent.access import previews
 from swarm_agent.manager.control.lookup import candidates, find_node
 from swarm_agent.manager.predicates import node_is_lost
 from swarm_agent.manager.volumes import borrowers, listing, records, targets
@@ -56,7 +57,7 @@ def _list_lost_volumes(view: Reader, term: str) -> list[Volume]:
         raise Conflict(
             f"node {term} is not down", remedy="move its volumes with swarm volume move, which loses nothing"
         )
-    return lost
+    return [it for it in lost if not previews.find_owner(view, it)]  # a preview ends with its host
 
 
 def _plan_volume(view: Reader, volume: Volume, target_id: str, owners: NewOwners, allow_mix: bool) -> Recovery:

@@ -18,7 +18,6 @@ from swarm_agent.model.ids import new_id
 from swarm_agent.model.levels import V0_7, V0_8
 from swarm_agent.model.objects import Node
 from swarm_agent.model.service.depends_on import STACK
-from swarm_agent.model.stack.previews import Preview
 from swarm_agent.model.times import parse_rfc3339
 from swarm_agent.model.volume.volume_labels import NAME
 from swarm_agent.model.volume.volume_messages import DataOrigin
@@ -78,8 +77,8 @@ def commit_restore(tx: Tx, state: BackupState, volume: Volume, job: Job, rng: ra
     """Make the restored folder the data of its volume. Raises ClusterError before it writes anything."""
     check_commit(tx, volume, job)
     new = records.replace_data(tx, job.to or volume.name, job.node_id, DataOrigin.RESTORE, job.id, rng=rng)
-    if (preview := tx.get(Preview, read_stack(job.to))) is not None and job.to in preview.copies:
-        tx.update(replace(new, labels={STACK: preview.id}))
+    if job.for_preview:
+        tx.update(replace(new, labels={STACK: read_stack(job.to)}))
     if job.snapshot is not None and not job.to and levels.current(tx) >= V0_7:
         state = replace(state, restored_from=job.snapshot.job)
         state = replace(state, restored_generation=new.generation) if levels.current(tx) >= V0_8 else state

@@ -287,7 +287,7 @@ def _sanitize_snapshot(view: Reader, snapshot: Snapshot) -> Snapshot | None:
 
 
 def is_due(state: BackupState, now: str) -> bool:
-    is_free = state.job is None or state.job.action is JobAction.COPY
+    is_free = state.job is None or state.job.gives_way
     return is_free and (_is_scheduled(state, now) or "" < state.retry_at <= now)
 
 

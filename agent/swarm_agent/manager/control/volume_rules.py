@@ -140,7 +140,7 @@ def check_cluster(labels: Mapping[str, str]) -> None:
 def check_removal(view: Reader, node: Node) -> None:
     """Raise FailedPrecondition if the node owns volumes, unless its label consents to their loss."""
     owned = [volume for volume in view.find(Volume, node_id=node.id) if volume.node_id == node.id]
-    names = sorted(volume.name for volume in owned if not previews.is_discarded(view, volume))
+    names = sorted(volume.name for volume in owned if not previews.find_owner(view, volume))
     if names and node.spec.labels.get(LABEL) != ABANDON:
         more = f" and {len(names) - levels.MAX_NAMES} more" if len(names) > levels.MAX_NAMES else ""
         raise FailedPrecondition(

@@ -6,6 +6,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 
 from msgspec.structs import replace
 
+from swarm_agent.access import previews
 from swarm_agent.manager.backups import offsite
 from swarm_agent.manager.predicates import node_is_lost
 from swarm_agent.manager.volumes.records import usage
@@ -99,10 +100,10 @@ def _findings(
     if not stack:
         yield from data.of_managers(run)
     for service in run.before.all(Service):
-        if is_of(stack, service):
+        if is_of(stack, service) and not previews.find_owner(run.before, service):
             yield from services.findings(run, service)
             yield from data.unmanaged(run, service)
-    for volume in run.before.all(Volume):
+    for volume in (it for it in run.before.all(Volume) if not previews.find_owner(run.before, it)):
         using = users.get(volume.name, [])
         if volume.node_id in run.ids and (not stack or any(is_of(stack, one) for one in using)):
             yield data.of_volume(run, volume, using)

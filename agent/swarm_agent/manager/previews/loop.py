@@ -14,7 +14,7 @@ from functools import partial
 from msgspec.structs import replace
 
 from swarm_agent.manager.reconcile.single_loop import SingleLoop
-from swarm_agent.model.objects import Config
+from swarm_agent.model.objects import Config, Node
 from swarm_agent.model.stack.previews import Preview, PreviewSetup
 from swarm_agent.store.store import Store
 from swarm_agent.store.tx import Tx
@@ -33,7 +33,7 @@ class PreviewLoop(SingleLoop):
     """Runs on the leader."""
 
     NAME = "previews"
-    KINDS = (Preview, PreviewSetup)
+    KINDS = (Preview, PreviewSetup, Node)
 
     def __init__(self, store: Store, *, rng: random.Random) -> None:
         super().__init__(store)
@@ -50,6 +50,9 @@ class PreviewLoop(SingleLoop):
             idle = int(now - since[state])
             if preview.is_removed:
                 await self._store.update(partial(removal.finish_removal, stack=preview.id, rng=self._rng))
+            elif removal.has_lost_data(view, preview.id):
+                log.info("the host with the data of preview %s was removed; removing the preview", preview.id)
+                await self._store.update(partial(removal.begin_removal, stack=preview.id, rng=self._rng))
             elif idle >= max(min(STEP, preview.seconds_left), LOCK_SILENCE):
                 await self._store.update(partial(self._count_down, preview, idle))
         self._since = since

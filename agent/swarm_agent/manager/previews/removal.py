@@ -7,7 +7,7 @@ import random
 from msgspec.structs import replace
 
 from swarm_agent.access.ownership import stack_of
-from swarm_agent.access.previews import is_discarded
+from swarm_agent.access.previews import find_owner
 from swarm_agent.manager import history, log_purges
 from swarm_agent.manager.control import maintenance
 from swarm_agent.manager.ends import records as end_records
@@ -60,8 +60,13 @@ def list_holders(view: Reader, stack: str) -> list[Node]:
     return [node for node in view.all(Node) if node.id in ids]
 
 
+def has_lost_data(view: Reader, stack: str) -> bool:
+    """Return whether a host with one of a preview's volumes has left the cluster."""
+    return any(it.node_id and view.get(Node, it.node_id) is None for it in _list_volumes(view, stack))
+
+
 def _list_volumes(view: Reader, stack: str) -> list[Volume]:
-    return [it for it in view.all(Volume) if stack_of(view, it) == stack and is_discarded(view, it)]
+    return [it for it in view.all(Volume) if stack_of(view, it) == stack and find_owner(view, it)]
 
 
 def _forget_output(tx: Tx, stack: str, rng: random.Random) -> None:

@@ -1,11 +1,11 @@
 """Fills a new preview's volumes from the seed's backups, as `swarm volume restore --to` does.
 
 The leader chooses the volumes, the backups and the new names. So a client needs no right to the seed, and gets none.
+The seed's own backups and restores go first: they end such a restore, which then starts again.
 """
 
 from __future__ import annotations
 
-import contextlib
 import random
 from collections.abc import Mapping
 from functools import partial
@@ -70,23 +70,30 @@ def advance_seeding(tx: Tx, preview: Preview, rng: random.Random) -> tuple[Previ
     if preview.is_seeded:
         return preview, {}
     errors = {it.source: error for name, it in preview.copies.items() if (error := _find_failure(tx, name, it))}
-    copies = {name: it for name, it in preview.copies.items() if it.source not in errors or records.by_name(tx, name)}
+    running = {state.job.id for state in tx.all(BackupState) if state.job is not None}
+    copies = {name: it for name, it in preview.copies.items() if it.job in running or records.by_name(tx, name)}
     seed = require_setup(tx, preview.project).settings.seed
     due = [] if errors else choose_backups(tx, seed, {it.source: it.backup_job for it in copies.values()})
     for volume, snapshot in due:
         name = rename_volume(volume.name, seed, preview.id)
         if name in copies:
             raise Conflict(f"the seed's volumes {copies[name].source} and {volume.name} would both become {name}")
-        beside = next((it.node_id for it in copies.values() if it.backup_job == snapshot.job), "")
-        node = restores.choose_reader(tx, volume, beside or snapshot.hostname or "")
-        with contextlib.suppress(jobs.Busy):  # with a backup, or with another preview
-            request = VolumeRestoreRequest(snapshot=snapshot.id, to=name, node=node.id)
-            job = restores.start_restore(tx, volume, request, rng).job
-            copies[name] = SeedCopy(volume.name, job, node.id, snapshot.job, snapshot.time)
+        if jobs.require_state(tx, volume).job is None:
+            beside = next((it.node_id for it in copies.values() if it.backup_job == snapshot.job), "")
+            copies[name] = _start_copy(tx, volume, snapshot, name, beside, rng)
     volumes = [records.by_name(tx, name) for name in copies]
     have_arrived = all(it is not None and it.state is VolumeState.READY for it in volumes)
     changed = replace(preview, copies=copies, is_seeded=have_arrived and not due and not errors)
     return (tx.update(changed) if changed != preview else preview), errors
+
+
+def _start_copy(tx: Tx, volume: Volume, snapshot: Snapshot, name: str, node_id: str, rng: random.Random) -> SeedCopy:
+    node = restores.choose_reader(tx, volume, node_id or snapshot.hostname or "")
+    restores.start_restore(tx, volume, VolumeRestoreRequest(snapshot=snapshot.id, to=name, node=node.id), rng)
+    state = jobs.require_state(tx, volume)
+    assert state.job is not None
+    tx.update(replace(state, job=replace(state.job, for_preview=True)))
+    return SeedCopy(volume.name, state.job.id, node.id, snapshot.job, snapshot.time)
 
 
 def _find_failure(view: Reader, name: str, copy: SeedCopy) -> str:
@@ -95,11 +102,7 @@ def _find_failure(view: Reader, name: str, copy: SeedCopy) -> str:
             return f"{volume.hostname} is down"
         is_stuck = volume.state is not VolumeState.READY
         return volume.failed_arrival.reason if is_stuck and volume.failed_arrival is not None else ""
-    source = records.by_name(view, copy.source)
-    state = (view.get(BackupState, source.id) if source is not None else None) or BackupState()
-    if state.job is not None and state.job.id == copy.job:
-        return ""
-    return next((it.error for it in state.outcomes if it.job == copy.job), "") or "the restore has left no volume"
+    return next((it.error for state in view.all(BackupState) for it in state.outcomes if it.job == copy.job), "")
 
 
 def cancel_seeding(tx: Tx, preview: Preview) -> None:
@@ -107,4 +110,4 @@ def cancel_seeding(tx: Tx, preview: Preview) -> None:
     own = {it.job for it in preview.copies.values()}
     for state in tx.all(BackupState):
         if state.job is not None and state.job.id in own and not state.job.committed:
-            tx.update(jobs.end_job(state, tx.now, f"preview {preview.id} was removed"))
+            tx.update(replace(state, job=None))

@@ -120,10 +120,16 @@ class Job(Object, frozen=True):
     # For a restore of several volumes together (manager/backups/set_restores.py). From level 6 on.
     partner_jobs: dict[str, str] = {}  # by volume id
     is_downloaded: bool = False
+    for_preview: bool = False  # a restore that fills a preview. From level 7 on.
     # For a repository in the cluster. These nodes admit the job's host to it.
     holders: list[str] = []  # the other nodes that have a copy
     keepers: list[str] = []  # the nodes that may take the second copy, best first
     offsite: bool = False  # a listing or a restore reads the off-site repository
+
+    @property
+    def gives_way(self) -> bool:
+        """Whether a job for the volume's own stack replaces this one."""
+        return self.action is JobAction.COPY or (self.for_preview and not self.committed)
 
 
 class JobOutcome(Object, frozen=True):

@@ -138,7 +138,8 @@ class PreviewRemoval(Declaration):
     def run(self) -> None:
         """Wait for the hosts even if the removal has begun earlier."""
         project, branch = self.params["name"], self.params["preview"]
-        found = previews.find_preview(self.client, name_stack(project, branch)) if self.ask("/swarm") else None
+        setup = previews.find_setup(self.client, project) if self.ask("/swarm") else None
+        found = previews.select_preview(setup, branch) if setup else None
         if found and not found["IsRemoved"]:
             self.note(f"removed preview {branch} of {project}", {found["Stack"]: "present"}, {found["Stack"]: None})
         if found and not self.check:

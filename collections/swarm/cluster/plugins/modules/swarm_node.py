@@ -205,6 +205,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resourc
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.predictions import (
     REFUSED_NOW,
 )
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.previews import omit_preview_volumes
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.routes import (
     ROUTER_LABEL,
     describe_router_problem,
@@ -326,7 +327,8 @@ class NodeState(LocalNode):
 
     def _abandoned(self, node):
         """Return the names of the volumes that the node owns. Raises ClientError if it owns some without consent."""
-        names = ", ".join(volume["Name"] for volume in volumes.list_owned_volumes(self.client, node["ID"]))
+        lasting = omit_preview_volumes(self.client, volumes.list_owned_volumes(self.client, node["ID"]))
+        names = ", ".join(volume["Name"] for volume in lasting)
         host = node_summary(node)["hostname"] or self.name
         if names and not self.params["abandon_volumes"]:
             raise ClientError(

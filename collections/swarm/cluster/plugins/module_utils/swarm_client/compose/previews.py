@@ -52,7 +52,32 @@ def load_preview(
         confined = _confine_service(name, service, target, hosts)
         services[name] = _edit(confined, environment=_edit(service["environment"], **environment))
     document = _edit(project.document, services=services, **_own_objects(project.document, target))
-    return replace(project, document=document, triggers={}, preview=target)
+    return replace(
+        project,
+        document=document,
+        notes=[*project.notes, *_describe_omissions(project.document, document)],
+        triggers={},
+        preview=target,
+    )
+
+
+def _describe_omissions(declared: Node, confined: Node) -> list[str]:
+    """Return a note about what the files ask for and the preview lacks."""
+    parts = []
+    for name, service in declared["services"].items():
+        deploy, labels, kept = service["deploy"], _read_labels(service), _read_labels(confined["services"][name])
+        replicas = max(service.get("scale", 1), deploy.get("replicas", 1))
+        asked = {
+            "further replicas": replicas > 1 or deploy.get("mode", "").startswith("global"),
+            "ports": service["ports"],
+            "logging": service["logging"],
+            "reservations": service["mem_reservation"] or deploy["resources"]["reservations"],
+            "schedule": labels.get(CRON, ON_DEMAND) != ON_DEMAND,
+        }
+        dropped = {re.sub(r"^(swarm\.backup|(?!swarm\.)[^.]+)\..*", r"\1.*", it) for it in labels.keys() - kept.keys()}
+        if words := [*filter(asked.get, asked), *sorted(dropped)]:
+            parts.append(f"{', '.join(words)} of {name}")
+    return [f"The preview leaves out: {'; '.join(parts)}."] if parts else []
 
 
 def _list_unset(environment: Node) -> list[str]:

@@ -20,6 +20,7 @@ from ..resources import image_copies, volume_changes, volumes
 from ..resources.backup_jobs import STATE, Backup, Jobs
 from ..resources.cluster import find_node, node_summary, read_labels, service_summary, update_spec
 from ..resources.patch import labels_of, read
+from ..resources.previews import omit_preview_volumes
 from ..resources.volumes import make_volume_path, read_backups
 from ..rules.remedies import Action, advise_verb
 from . import offsite, recovery_plan, restore_plan, volume_recovery
@@ -294,7 +295,8 @@ class Recovery:
     def _remove_node(self, lost: Json, abandoned: list[str]) -> None:
         if not lost["role"]:
             return
-        owned = {volume["Name"] for volume in volumes.list_owned_volumes(self._client, lost["id"])}
+        lasting = omit_preview_volumes(self._client, volumes.list_owned_volumes(self._client, lost["id"]))
+        owned = {volume["Name"] for volume in lasting}
         volume_changes.remove_node(self._client, lost["id"], abandon=bool(owned) and owned <= set(abandoned))
         self.actions.append(f"removed node {lost['id']} ({lost['hostname']})")
 
@@ -304,7 +306,7 @@ class Recovery:
         """Wait for the tasks, and say what is left to do. An interrupted run may have restored other volumes."""
         of_backups = self._renew_backups() if self.actions else []
         imageless = self._find_imageless_services()
-        listed = volumes.list_managed_volumes(self._client)
+        listed = omit_preview_volumes(self._client, volumes.list_managed_volumes(self._client))
         waiting = [volume for volume in listed if volume["State"] == "unavailable"]
         able = [it["Name"] for it in listed if it not in waiting and imageless.keys().isdisjoint(it["Services"])]
         own = [volume["name"] for volume in restored if volume["name"] in able]

@@ -52,6 +52,10 @@ def read_origin(project: Project, builds: Iterable[Build]) -> Origin:
         contexts += sent.parts if isinstance(sent, Context) else [sent]
     for merged in (it.folder for it in contexts if isinstance(it, MergedFiles)):
         origin.inputs.sources.update(_describe_merged_folder(merged, folder, tree))
+    if project.preview:
+        env_files = (os.path.join(it.folder, path) for it in contexts for path in it.paths if is_env_name(path))
+        untracked = (it for it in env_files if os.path.isfile(it) and not (tree and tree.is_tracked(it)))
+        origin = replace(origin, sent_env_files=[_format_path(path, folder) for path in untracked])
     if tree is None:
         return origin
     secrets = [entry.get("file") for _key, entry in project.document["secrets"].items() if entry["file"]]

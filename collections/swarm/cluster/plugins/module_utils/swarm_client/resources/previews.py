@@ -57,6 +57,22 @@ def find_preview(client: Client, stack: str) -> Json | None:
     return next((it for setup in list_setups(client) for it in setup["Previews"] if it["Stack"] == stack), None)
 
 
+def omit_preview_volumes(client: Client, volumes: list[Json]) -> list[Json]:
+    """Return the volumes that must outlast their host. A preview ends with it."""
+    return [it for it in volumes if not (names.read_stack(it["Name"]) and find_preview(client, it.get("Stack", "")))]
+
+
+def select_preview(setup: Json, branch: str) -> Json | None:
+    """Return a branch's preview, or None. A stack or host name in its place must not pass for one that has gone."""
+    by_stack: dict[str, Json] = {it["Stack"]: it for it in setup["Previews"]}
+    if found := by_stack.get(names.name_stack(setup["Project"], branch)):
+        return found
+    for it in by_stack.values():
+        if branch in (it["Stack"], it["Host"], it["Host"].partition(".")[0], *it["URLs"]):
+            raise ClientError(f"{branch} is not a branch", remedy=f"write {it['Branch']}")
+    return None
+
+
 def choose_target(setup: Json, branch: str) -> PreviewTarget:
     """Return the names and limits of a branch's preview. One that exists keeps its host name. No I/O."""
     project, settings = setup["Project"], setup["Settings"]

@@ -17,7 +17,7 @@ UNTRACKED = Kind(
 def check_preview(desired: Desired, options: Options) -> Iterator[Finding]:
     """Yield the files that may have production's values, and the builds that would need production's image names."""
     uses = (it for it in desired.variables.get("uses", []) if options.origin.inputs.sources.get(it["name"]) == CHECKOUT)
-    for file in sorted({it.get("file") or it["name"] for it in uses}):
+    for file in sorted({it.get("file") or it["name"] for it in uses}.union(options.origin.sent_env_files)):
         fact = f"{file} is not in git, so it may have production's values"
         yield Finding(UNTRACKED, file, fact, "Deploy the preview from a fresh clone.")
     for recipe in (it for it in desired.builds.values() if it["bases"] and options.builder != LOCAL):

@@ -95,6 +95,7 @@ ROWS = (
     ("S/project/* S/docker_cli.py S/short_names.py S/stacks.py S/cluster/secret.py", "project_verbs"),
     ("A/access/* A/api/keyed/* S/project/result.py L/*/identity.py L/deploy/*/ancestry.py P/*/origin.py", "pipeline"),
     ("A/*preview* L/*preview* S/project/preview.py", "previews"),
+    ("P/*preview* P/*/swarm_stack.py U/stack_project.py", "preview_plays"),
     ("P/*/swarm_engine.py P/*/engineconfig.py", "engine_reload"),
     ("A/system/shutdown.py A/daemon.py P/*/engine_changes.py P/*/own_files.py P/*/agent_units.py", "shutdown"),
     ("L/transport/manager.py L/*/failover.py L/deploy/*/takeover.py", "lost_manager"),

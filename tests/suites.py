@@ -26,6 +26,7 @@ ROWS = (
     ("tests/unit/collection/test_agent_archive.py", "test"),
     ("tests/unit/collection/test_env_modules.py", "test"),
     ("tests/unit/collection/test_module_plays.py", "deep"),
+    ("tests/unit/collection/test_preview_plays.py", "deep"),
     ("tests/unit/collection/test_module_rules.py", "deep"),
     ("tests/unit/collection/test_package.py", "test"),
     ("tests/unit/collection/test_wheel.py", "test"),

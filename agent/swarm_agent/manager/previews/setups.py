@@ -68,8 +68,9 @@ def store_setup(tx: Tx, project: str, settings: PreviewSettings) -> PreviewSetup
 
 
 def remove_setup(tx: Tx, project: str) -> None:
-    """Free a project's reserved names. Raises NotFound, Conflict."""
-    require_setup(tx, project)
+    """Free a project's reserved names. Raises Conflict."""
+    if tx.get(PreviewSetup, project) is None:
+        return
     if branches := [it.branch for it in tx.find(Preview, project=project)]:
         raise Conflict(f"{project} still has previews: {join_names(branches)}", remedy="see `swarm preview ls`")
     if keys := [key.name for key in list_keys(tx, project) if key.grant.role == "deploy"]:

@@ -27,6 +27,7 @@ def use_local_images(found: Translation, stack: str, inspect: Callable[[str], Js
     """Replace the project's builds with local images. `inspect` finds an image by its name. Raises ClientError."""
     recipes = {digest: recipe for digest, recipe in found.desired["builds"].items() if recipe["folder"]}
     steps, missing = dict(found.desired["steps"]), []
+    project = found.desired.get("preview", {}).get("project", stack)
     for short, step in found.desired["steps"].items():
         if not step["build"]:
             continue
@@ -34,7 +35,7 @@ def use_local_images(found: Translation, stack: str, inspect: Callable[[str], Js
         if (image := inspect(name)) is None:
             missing.append(
                 f"{step['places']['']}: this machine's engine has no image {name}. Build it with `docker compose "
-                f"--project-name {stack} build`, or give your image that name."
+                f"--project-name {project} build`, or give your image that name."
             )
             continue
         digest = hashlib.sha256(f"taken {image['Id']}".encode()).hexdigest()[:16]

@@ -135,7 +135,7 @@ lint-ansible: $(VENV)/.made
 test-unit: $(VENV)/.made ## unit tests and simulations
 	$(PYTEST) -n auto --dist worksteal tests/unit tests/sim
 
-test-pythons: $(VENV)/.made ## unit tests on the oldest and the newest Python, from packages of Debian
+test-pythons: $(VENV)/.made ## unit tests on the oldest and the newest Python, from packages of Debian, and a site on the newest
 	tests/pythons
 
 test-lab: $(VENV)/.made ## all tests with real hosts and engines and the real docker CLI, in labs side by side
@@ -161,6 +161,9 @@ sanity: $(VENV)/.made ## ansible-test's sanity and unit tests of the collection
 
 test-kernel: $(VENV)/.made ## the data plane and memory limits on Debian's kernel, with IPVS, WireGuard and cgroup v2, in one virtual machine
 	$(BIN)/python -m tests.support.on_kernel $(KERNEL_TESTS)
+
+test-first-site: $(VENV)/.made ## the manual's first page, a backup, a reboot and kills for memory, in one virtual machine with 1 GB
+	$(PYTEST) tests/kernel/first_site.py
 
 test-arm: export LAB_NAME = arm
 test-arm: $(VENV)/.made ## an emulated arm64 host in a cluster with x86-64 hosts

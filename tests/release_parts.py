@@ -19,7 +19,8 @@ from tests.shares import NUMBERS
 from tests.summary import RESULTS
 from tests.support.checked_out import ROOT, files_digest, git
 
-PARTS = {it: [it] for it in ("test", "test-deep", "test-pythons", "test-oldest", "test-kernel", "test-arm", "molecule")}
+ON_VMS = ("test-kernel", "test-first-site", "test-arm", "molecule")
+PARTS = {it: [it] for it in ("test", "test-deep", "test-pythons", "test-oldest", *ON_VMS)}
 """Each part with its arguments for make."""
 SHARES = {f"share-{number}": ["test-share", f"SHARE={number}"] for number in NUMBERS}
 """These can take the place of test-deep, for example on several days."""
@@ -67,7 +68,7 @@ def main() -> int:
     print(f"Parts of the release tests for the files with the hash {now}:")
     for part in PARTS:
         earlier = f"open, last passed for {passed[part]}" if part in passed else "open"
-        print(f"  {part:14}{'passed' if passed.get(part) == now else earlier}")
+        print(f"  {part:17}{'passed' if passed.get(part) == now else earlier}")
     return int(any(passed.get(part) != now for part in parts))
 
 

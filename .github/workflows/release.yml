@@ -16,7 +16,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [test-pythons, test-oldest, test-kernel, test-arm, molecule]  # test.yml runs the other parts
+        part: [test-pythons, test-oldest, test-kernel, test-first-site, test-arm, molecule]  # test.yml runs the other parts
     steps:
       - uses: actions/checkout@v4
         with:

@@ -465,10 +465,15 @@ def _pass_vrrp(network: str, *, wanted: bool) -> None:
         links.pass_vrrp(network_id, wanted=wanted)
 
 
-def _taken_networks() -> Iterable[ipaddress.IPv4Network]:
+def list_routed_networks() -> Iterable[ipaddress.IPv4Network]:
+    """Yield the networks to which the machine has a route."""
     for route in json.loads(run(["ip", "-json", "-4", "route", "show", "table", "all"]) or "[]"):
         if route["dst"] != "default":
             yield ipaddress.IPv4Network(route["dst"], strict=False)
+
+
+def _taken_networks() -> Iterable[ipaddress.IPv4Network]:
+    yield from list_routed_networks()
     identifiers = docker("network", "ls", "--quiet").split()
     # Another lab may remove its network meanwhile. The command then fails, but still prints the other networks.
     for raw in json.loads(docker_attempt("network", "inspect", *identifiers).stdout or "[]"):

@@ -43,6 +43,8 @@ HARDWARE = Accelerator("kvm", ("-accel", "kvm", "-cpu", "host"), 1)
 # The CPU lacks features that are slow to emulate: string copies, five-level paging, memory protection and AVX.
 _EMULATED_CPU = "max,-erms,-fsrm,-la57,-mpx,-pku,-pks,-smap,-avx,-avx2,-fma,-f16c,-vaes"
 EMULATION = Accelerator("tcg", ("-accel", "tcg,thread=multi,tb-size=256", "-cpu", _EMULATED_CPU), 10)
+SLOW_CLOCK_FLAGS = ("-accel", "tcg,tb-size=256", "-icount", "shift=0", "-cpu", _EMULATED_CPU)
+"""Emulation in which each instruction takes 1 ns of the guest's time. The guest's timeouts then hold on any machine."""
 
 
 @dataclass(frozen=True, slots=True)

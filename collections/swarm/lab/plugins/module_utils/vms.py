@@ -25,12 +25,12 @@ import socket
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 
 from .command import LabError, run
 from .identity import choose_subnet, host_address, host_names, lab_id
-from .vm_image import EMULATION, QEMU, Accelerator, VmImage, accelerator
+from .vm_image import EMULATION, QEMU, SLOW_CLOCK_FLAGS, Accelerator, VmImage, accelerator
 
 # The network of eth0 is the same in all VMs. It is outside the pool for overlay networks (10.0.0.0/8 in Swarm).
 _DOOR_NETWORK, _DOOR_ADDRESS = "192.168.200.0/24", "192.168.200.15/24"
@@ -60,6 +60,11 @@ class Settings:
     key: str
     """The public ssh key that may log in, without its type."""
     names: tuple[str, ...]
+    tap: str = ""
+    """For a single VM: a tap device of the machine, which takes the place of the multicast group.
+
+    No other VM depends on its clock, so that clock slows down with an emulated processor.
+    """
 
     @property
     def network(self) -> ipaddress.IPv4Network:
@@ -194,17 +199,20 @@ def command_line(settings: Settings, name: str, folder: Path, chosen: Accelerato
     ]
     mac = f"52:54:00:{settings.port >> 8:02x}:{settings.port & 255:02x}:{number:02x}"
     door = f"user,id=door,net={_DOOR_NETWORK},restrict=on,ipv6=off,hostfwd=tcp:127.0.0.1:{settings.ssh_port(name)}-:22"
+    wire = f"socket,id=wire,mcast={settings.group},localaddr=127.0.0.1"
+    if settings.tap:
+        wire = f"tap,id=wire,ifname={settings.tap},script=no,downscript=no"
+    processor = SLOW_CLOCK_FLAGS if settings.tap and chosen == EMULATION else chosen.flags
     return [
         *(QEMU, "-name", f"lab-{name}", "-nodefaults", "-display", "none", "-no-reboot", "-daemonize"),
         *("-pidfile", str(folder / "pid"), "-serial", f"file:{folder / 'serial.log'}"),
         *("-qmp", f"unix:{MONITOR},server=on,wait=off"),
-        *(*chosen.flags, "-smp", "1", "-m", str(settings.memory)),
+        *(*processor, "-smp", "1", "-m", str(settings.memory)),
         *("-kernel", str(image.kernel), "-initrd", str(image.initrd), "-append", " ".join(words)),
         # cache=unsafe is enough: flushed data is in this machine's page cache, which survives when the guest is killed.
         *("-drive", f"file={folder / 'disk.qcow2'},if=virtio,format=qcow2,cache=unsafe,discard=unmap"),
         *("-netdev", door, "-device", "virtio-net-pci,netdev=door,romfile="),
-        *("-netdev", f"socket,id=wire,mcast={settings.group},localaddr=127.0.0.1"),
-        *("-device", f"virtio-net-pci,netdev=wire,mac={mac},romfile="),
+        *("-netdev", wire, "-device", f"virtio-net-pci,netdev=wire,mac={mac},romfile="),
         *("-device", "virtio-rng-pci"),
     ]
 
@@ -236,13 +244,13 @@ def settle(fleet: Fleet, image: VmImage, count: int, memory: int, subnet: str) -
     return Settings(chosen, port, memory, str(image.directory), key, tuple(host_names(count)))
 
 
-def ensure(fleet: Fleet, image: VmImage, count: int, memory: int, subnet: str) -> Plan:
+def ensure(fleet: Fleet, image: VmImage, count: int, memory: int, subnet: str, tap: str = "") -> Plan:
     """Bring up `count` VMs and wait for SSH. Matching VMs keep running, and stopped VMs are started."""
     with fleet.locked():
         _end_orphans()
         if not fleet.key.exists():
             run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-C", "lab", "-f", str(fleet.key)])
-        settings = settle(fleet, image, count, memory, subnet)
+        settings = replace(settle(fleet, image, count, memory, subnet), tap=tap)
         todo = plan(fleet, settings)
         for name in todo.remove:
             _remove(fleet, name)
@@ -351,7 +359,11 @@ def _greets(port: int) -> bool:
 
 def _write_known_hosts(fleet: Fleet, settings: Settings) -> None:
     keys = {name: _host_key(fleet, name) for name in settings.names}
-    lines = [f"[127.0.0.1]:{settings.ssh_port(name)},{name} {key}\n" for name, key in keys.items() if key]
+    lines = [
+        f"[127.0.0.1]:{settings.ssh_port(name)},{name},{settings.address(name)} {key}\n"
+        for name, key in keys.items()
+        if key
+    ]
     fleet.known_hosts.write_text("".join(lines))
 
 

@@ -47,7 +47,8 @@ def main() -> None:
     parser.add_argument("--rounds", type=int, default=5)
     rounds = parser.parse_args().rounds
     with new_lab(count=1) as lab, tempfile.TemporaryDirectory() as home:
-        first = deploying.project_cluster(lab)
+        [first] = lab
+        first.docker(f"swarm init --advertise-addr {first.address}")
         stand_ins.load(lab.home, first.name)
         folder = shutil.copytree(ROOT / "examples" / "notes", Path(home, "notes"))
         project = deploying.RemoteProject(first, folder, deploying.laptop(lab, Path(home), first))

@@ -41,7 +41,7 @@ def no_firewalls(lab: Lab) -> None:
 @pytest.fixture(scope="module")
 def other_python(lab: Lab) -> str:
     """The package of a second Python, which each host has installed."""
-    name = lab.host("host1").exec("basename /usr/share/lab/packages/python3.??_*.deb").out.partition("_")[0]
+    name = lab.host("host1").exec("basename -a /usr/share/lab/packages/python3.??_*.deb").out.partition("_")[0]
     for host in lab:
         host.exec(f"apt-get update && NEEDRESTART_SUSPEND=1 apt-get install --yes {name}", timeout=600)
     return name

@@ -128,7 +128,7 @@ def test_a_good_host_has_no_findings() -> None:
         ({"root": False, "user": "joe"}, "root", "user joe"),
         ({"systemd": False, "init": "sh"}, "systemd", "process 1 is sh"),
         ({"python": "3.10.12"}, "python", "Python 3.10.12"),
-        ({"python": "3.15.0"}, "python", "Python 3.15.0"),
+        ({"python": "3.16.0"}, "python", "Python 3.16.0"),
         ({"engine_version": "19.03.15"}, "engine", "Docker 19.03.15"),
         ({"engine_path": ""}, "engine", "snap"),
         ({"engine_firewall": "nftables+firewalld"}, "firewall", "DOCKER-USER"),

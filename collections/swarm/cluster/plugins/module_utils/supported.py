@@ -38,7 +38,7 @@ DISTRIBUTIONS = (
     Distribution("RHEL 9 and derivatives", "3.9; `python3.12` is installed", "Docker's repository", "no"),
 )
 
-PYTHONS = {"3.11": "2.19", "3.12": "2.21", "3.13": "2.22", "3.14": "2.22"}
+PYTHONS = {"3.11": "2.19", "3.12": "2.21", "3.13": "2.22", "3.14": "2.22", "3.15": "2.22"}
 """Python versions of hosts and controllers, oldest first, each with the controller's ansible-core version."""
 
 OLDEST_UBUNTU = "24.04"

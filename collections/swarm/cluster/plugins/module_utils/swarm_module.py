@@ -12,7 +12,6 @@ from __future__ import annotations
 from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible.module_utils.common.parameters import remove_values
 from ansible_collections.swarm.cluster.plugins.module_utils.hidden_diff import HIDDEN_OPTION, hide_diff
 
 SHOWN_OPTIONS = ("name", "stack", "node", "state")
@@ -41,9 +40,15 @@ class SwarmModule(AnsibleModule):
             result["diff"] = hide_diff(result["diff"], self.hidden | self.no_log_values, self._has_vault)
         return {**result, "invocation": {"module_args": self._select_shown()}}
 
+    def _mask_text(self, text: str) -> str:
+        """Mask the secrets. From 2.22 on, Ansible ignores those that a module has added to `no_log_values`."""
+        for secret in sorted(filter(None, self.no_log_values), key=len, reverse=True):
+            text = text.replace(secret, "********")
+        return text
+
     def warn(self, warning: str, **details: Any) -> None:
         """Add a warning. It may quote another program, so it is masked as an error is."""
-        super().warn(remove_values(warning, self.no_log_values), **details)
+        super().warn(self._mask_text(warning), **details)
 
     def exit_json(self, **result: Any) -> Any:
         """End the module. Later tasks use its result, so the secret `postgres` must not mask `postgres_password_v1`."""
@@ -53,4 +58,5 @@ class SwarmModule(AnsibleModule):
 
     def fail_json(self, msg: str, **result: Any) -> Any:
         """End the module with an error."""
-        super().fail_json(msg=msg, **self._hide_secrets(result))
+        self.no_log_values.discard("")  # Ansible would put its mask between all characters
+        super().fail_json(msg=self._mask_text(msg), **self._hide_secrets(result))

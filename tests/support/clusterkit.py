@@ -61,7 +61,7 @@ def cluster(lab: Lab) -> Host:
     first.docker("swarm", "init", "--advertise-addr", first.address)
     token = first.docker("swarm join-token -q worker").out
     workers = [host for host in lab if host is not first]
-    with ThreadPoolExecutor(len(workers)) as pool:
+    with ThreadPoolExecutor(len(workers) or 1) as pool:
         list(pool.map(lambda host: host.docker("swarm", "join", "--token", token, f"{first.address}:2377"), workers))
     eventually(lambda: [node["Status"] for node in nodes(first)] == ["Ready"] * len(lab.hosts))
     return first

@@ -29,6 +29,7 @@ from swarm_cli.project import deploy as deploy_verb
 from swarm_client.compose.build_context import Context
 from swarm_client.deploy import reading
 from swarm_client.project.builder import LocalEngine
+from swarm_client.project.building import Building
 from tests.support import private_engine, programs
 from tests.support.buildx import configure_buildx
 from tests.support.labkit import ROOT
@@ -327,6 +328,15 @@ async def test_the_cli_of_debian_12_uses_its_own_buildkit_where_needed(deploy, p
     assert manager.docker("run", "--rm", "shop-web", "stat", "-c%a", "/line") == "750"
     (project / "app/Dockerfile").write_text("FROM localhost/tiny:1\nRUN <<EOT\nenv A=1\nEOT\n")
     assert "unknown instruction: EOT" in await deploy(code=1)
+
+
+async def test_buildx_sends_only_the_changed_files(deploy, project, monkeypatch):
+    outputs, build_image = [], Building.build_image
+    monkeypatch.setattr(Building, "build_image", lambda *given: outputs.append(build_image(*given)))
+    await deploy()
+    (project / "app/line").write_text("two")
+    await deploy()
+    assert set(re.findall(r"transferring context: [\d.]+(\w?B)", outputs[1])) == {"B"}
 
 
 async def test_a_chosen_host_builds(deploy, door, laptop, manager, tmp_path):

@@ -100,9 +100,9 @@ async def test_following_logs_ends_with_the_key(ci, monkeypatch):
     await ci.deploy(1)
     follow, loop = logs._Reader.follow, asyncio.get_running_loop()
 
-    def follow_after_removal(reader):
+    def follow_after_removal(reader, **options):
         asyncio.run_coroutine_threadsafe(ci.door.store.update(lambda tx: tx.delete(AccessKey, "id")), loop).result()
-        follow(reader)
+        follow(reader, **options)
 
     monkeypatch.setattr(logs._Reader, "follow", follow_after_removal)
     refusal = await ci(f"logs -f --until {time.time() + 30}", code=1)

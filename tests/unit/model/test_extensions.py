@@ -73,7 +73,7 @@ def test_invalid_labels_are_rejected_with_the_reason(labels: dict[str, str], wor
     ("labels", "words"),
     [
         ({"swarm.job.cron": "* * *"}, "label swarm.job.cron: .*3 fields"),
-        ({"swarm.job.cron": "@daily", "swarm.job.overlap": "queue"}, r"swarm\.job\.overlap: 'queue'.* skip, replace"),
+        ({"swarm.job.cron": "@daily", "swarm.job.overlap": "later"}, r"swarm\.job\.overlap: 'later'.* skip, replace"),
         ({"swarm.job.missed": "run"}, r"swarm\.job\.missed .*swarm\.job\.cron"),
     ],
 )

@@ -53,14 +53,6 @@
   run_once: true
   when: preflight_facts | swarm.cluster.containers_text | length > 0
 
-- name: Warn about a log driver whose logs are not kept
-  ansible.builtin.debug:
-    msg: >-
-      The engine of {{ inventory_hostname }} has the log driver {{ ansible_facts['swarm_host']['engine_log_driver'] }}.
-      `swarm logs` and `swarm explain` lose a task's lines with its container,
-      unless its service has the driver json-file.
-  when: ansible_facts['swarm_host']['engine_log_driver'] | default('') not in ['', 'json-file', 'local']
-
 - name: Warn about cluster networks that overlap the hosts' own
   ansible.builtin.debug:
     msg: "{{ preflight_subnets.warnings }}"

@@ -42,6 +42,8 @@ def test_kube_proxy_and_a_server_on_our_dns_port_are_found_and_refused():
         ({"kube_proxy": True}, ["kube-proxy"]),
         ({"wireguard_marks": {"wg0": 51820, "wg1": 0x4321}}, ["wg1 uses the packet mark 0x4321"]),
         ({"firewalld_without_command": True}, ["firewall-cmd"]),
+        ({"engine_log_driver": "journald"}, ["log driver is journald"]),
+        ({"engine_log_driver": "local"}, []),
         ({}, []),
     ],
 )

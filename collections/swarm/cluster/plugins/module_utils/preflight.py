@@ -26,6 +26,7 @@ MAX_CLOCK_DIFFERENCE = 60
 SHOWN = 10  # maximum number of container names in a notice
 OUR_MARKS = range(0x4000, 0xC000)  # packet marks that the agent's routing rules can match
 KERNEL = {"bridge": "bridges", "vxlan": "VXLAN", "veth": "veth pairs", "nat": "iptables' nat table"}
+KEPT_LOG_DRIVERS = ("json-file", "local")  # the agent replaces the default `local` for its tasks
 NEW_MACHINE_ID = "rm /etc/machine-id && systemd-machine-id-setup, then reboot; DHCP may then assign another address"
 SWARM_GUIDE = "docs/how-to/from-swarm.md"
 SWARM_PORTS = {"2377/tcp": "dockerd", "7946/tcp": "dockerd", "7946/udp": "dockerd", "4789/udp": "the kernel"}
@@ -122,6 +123,11 @@ def software_warnings(facts):
         )
     if facts.get("firewalld_without_command"):
         found.append("firewalld runs, but firewall-cmd is missing, so it may reject the cluster's traffic. Install it.")
+    if (driver := facts.get("engine_log_driver")) and driver not in KEPT_LOG_DRIVERS:
+        found.append(
+            f"the engine's log driver is {driver}. `swarm logs` and `swarm explain` lose a task's lines with its "
+            "container, unless its service has the driver json-file."
+        )
     return found
 
 

@@ -234,7 +234,11 @@ class NetworkReconciler:
                 raise NetworkUnavailable(f"network {network.spec.name} is not available on this host: {reason}")
             if network.id == network_id and not network.is_overlay:
                 return network.spec.name or network_id
-        return self._attachable.get(network_id, "")
+        return self._attachable.get(network_id, "") if self._keeps_network(self._tables, network_id) else ""
+
+    def _keeps_network(self, tables: NetworkTables, network_id: str) -> bool:
+        """Return whether these tables leave the engine's network as it is. Another address creates it again."""
+        return tables.own.get(network_id) == self._used.own.get(network_id)
 
     async def remove_all(self) -> None:
         """Remove all our network state when the host leaves the cluster. Remaining containers are disconnected.
@@ -307,6 +311,8 @@ class NetworkReconciler:
         """Plan and apply once. Returns the failures."""
         self._wake.clear()
         generation, tables = self._generation, self._saved_tables.completed(self._tables)
+        # Newer tables may want a network back while this round removes it.
+        self._attachable = {key: name for key, name in self._attachable.items() if self._keeps_network(tables, key)}
         encryption = self.public_key, self.encryption
         if tables.encryption is not self._used.encryption:
             self._kernel.known = None  # only a full read restores the containers' MTU

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import asyncio
 from pathlib import Path
+from unittest import mock
 
 import pytest
 
@@ -76,6 +78,35 @@ async def test_a_recreated_network_waits_until_the_old_one_frees_its_name() -> N
     now[0] = NAME_TIMEOUT  # a container may take minutes to stop
     assert await bridges.create(both, look=True) == []
     assert engine.networks == {"old": old, "new": new}
+
+
+@pytest.mark.parametrize("own", [{}, {"n1": "10.0.1.3/24"}])
+async def test_no_task_gets_a_network_that_is_about_to_be_removed(own, tmp_path) -> None:
+    """A job's next task can arrive just as its host gives up the idle network."""
+    network = NetworkReconciler(node_id="a", underlay="192.0.2.1", engine_socket="/none", tables_file=tmp_path / "t")
+    network._bridges = BridgeNetworks(Engine(), lambda: 0.0)
+    network._kernel = mock.Mock(apply=lambda *_: ([], [], False))
+    network._look = network._bridges.look
+    usual = NetworkTables(networks=[OVERLAY], own={"n1": "10.0.1.2/24"})
+
+    async def is_attachable():
+        return not isinstance((await asyncio.gather(network.attach("n1", 0), return_exceptions=True))[0], Exception)
+
+    async def return_to_usual():
+        network.update(usual)
+        answers.append(await is_attachable())
+        return []
+
+    network.update(usual)
+    await network._round()
+    answers = [await is_attachable()]
+    network.update(NetworkTables(networks=[OVERLAY], own=own))
+    answers.append(await is_attachable())
+    network._look = return_to_usual
+    await network._round()
+    network._look = network._bridges.look
+    await network._round()
+    assert [*answers, await is_attachable()] == [True, False, False, True]
 
 
 async def test_node_local_networks_are_used_by_name() -> None:

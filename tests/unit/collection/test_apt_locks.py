@@ -138,7 +138,6 @@ def without_buildx(bare, monkeypatch):
         ("docker-cli", "docker-buildx", True),
         ("docker-ce-cli", "docker-buildx-plugin", True),
         ("docker-ce-cli", "docker-buildx", False),
-        ("docker.io", "other", False),
     ],
 )
 def test_buildx_comes_from_the_source_of_the_cli(without_buildx, tmp_path, monkeypatch, cli, offered, installs):
@@ -147,7 +146,13 @@ def test_buildx_comes_from_the_source_of_the_cli(without_buildx, tmp_path, monke
     packages.Packages(without_buildx).refresh()
     without_buildx.check_mode = True
     assert bool(data_tools.ensure(without_buildx, ["buildx"])) is installs
-    assert without_buildx.warnings == []
+    assert bool(without_buildx.warnings) is not installs
+
+
+def test_the_cli_of_debian_12_needs_no_buildx(module):
+    answers = {"buildx": (1, "", ""), "--version": (0, "Docker version 20.10.24+dfsg1, build 297e128", "")}
+    module.run_command = lambda command, **_: answers[command[1]]
+    assert data_tools.ensure(module, ["buildx"]) == module.warnings == []
 
 
 def test_a_tool_never_brings_another_engine(without_buildx, tmp_path):

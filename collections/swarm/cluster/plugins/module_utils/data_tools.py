@@ -34,15 +34,13 @@ TOOLS = {
 
 def ensure(module: Any, names: Sequence[str]) -> list[str]:
     """Install the missing programs, and warn about those that the host cannot get. Returns the actions."""
-    missing = [name for name in names if not _is_installed(module, name)]
+    missing = [name for name in names if _is_missing(module, name)]
     if not missing:
         return []
     packages, actions = Packages(module), []
     if packages.manager and not module.check_mode:
         packages.refresh(optional=True)
     for name in missing:
-        if name == "buildx" and not (packages.manager and packages.candidate(_name_package(packages, name))):
-            continue  # as on Debian 12; a build that needs it says so
         if reason := _install(packages, name, module.check_mode):
             module.warn(
                 f"{name} is missing, so {TOOLS[name].needed_for}. Install it, or remove it from swarm_agent_tools to "
@@ -70,11 +68,14 @@ def ensure_wireguard(module: Any) -> list[str]:
     return ["installed the program wireguard-go"]
 
 
-def _is_installed(module: Any, name: str) -> bool:
+def _is_missing(module: Any, name: str) -> bool:
     if name != "buildx":
-        return bool(module.get_bin_path(name))
+        return not module.get_bin_path(name)
     docker = module.get_bin_path("docker")
-    return bool(docker) and module.run_command([docker, "buildx", "version"], environ_update={})[0] == 0
+    if not docker or module.run_command([docker, "buildx", "version"], environ_update={})[0] == 0:
+        return False
+    version = module.run_command([docker, "--version"], environ_update={})[1]
+    return "version 20.10." not in version  # that CLI has its own BuildKit, and Debian 12 has no package of buildx
 
 
 def _name_package(packages: Packages, name: str) -> str:

@@ -220,6 +220,19 @@ async def test_another_order_of_text_needs_its_own_consent(host, old, new, mount
     assert "indexes" not in await host.deploy(f"own:{new}.1", mount)
 
 
+@pytest.mark.parametrize("is_down", [False, True])
+async def test_a_renamed_service_inherits_the_order_of_text(host, is_down):
+    await host.deploy("own:17-alpine")
+    make_database(host.volumes / "shop_a", 17)
+    if is_down:
+        await host.swarm("down --yes")
+    file = host.swarm.folder / "compose.yaml"
+    file.write_text(file.read_text().replace('"db"', '"vectors"'))
+    await host.swarm("deploy --prune --dry-run")
+    file.write_text(file.read_text().replace("17-alpine", "17-trixie"))
+    assert "--allow collation:vectors" in await host.swarm("deploy --prune", code=1)
+
+
 async def test_the_order_of_text_does_not_matter_without_data(host):
     await host.deploy("own:17-trixie")
     await host.deploy("own:17-alpine")

@@ -89,10 +89,24 @@ def _check_service(
         yield Finding(DATABASE, change.short, text, _ADVICE)
     elif text:
         yield Finding(DATABASE, change.short, text).to_warning()
+    if not old and not new.has_own_command:
+        former, old = _find_former_server(services, state, new)
     if old and reference != read(former, IMAGE):
         finding = _compare_libraries(change.short, old, new)
-        if finding and postgres.inherits_indexes(old, new, specs, read_volume):
+        if finding and postgres.inherits_indexes(old, new, [former, change.spec], read_volume):
             yield finding
+
+
+def _find_former_server(services: Services, state: State, new: postgres.Server) -> tuple[Json, postgres.Server | None]:
+    """Return the spec and the server of the service that has had this data under another name."""
+    for service in (*state.all_services, *state.departed.values()):
+        places = postgres.locate_mounts(service["Spec"]).values()
+        if new.place and any(place and place.volume == new.place.volume for place in places):
+            image = _read_image(services, state, read(service["Spec"], IMAGE))
+            old = postgres.describe_server(service["Spec"], image) if image else None
+            if old and old.place == new.place and not old.has_own_command:
+                return service["Spec"], old
+    return {}, None
 
 
 def _compare_libraries(short: str, old: postgres.Server, new: postgres.Server) -> Finding | None:

@@ -222,6 +222,13 @@ async def test_what_has_no_replicas_or_one_writer_is_refused_before_any_change(c
     assert "no stack typo" in await cli("-p typo stop", code=1) and cli.spec() == before
 
 
+async def test_a_job_that_starts_only_by_hand_does_not_hold_back_a_stop(cli):
+    by_hand = {"mode": "replicated-job", "labels": {"swarm.job.cron": "@manual"}}
+    await cli.deploy(1, {"export": {"image": "export", "deploy": by_hand}})
+    await cli("stop")
+    assert replicas(cli, "web") == [0]
+
+
 async def test_stop_does_not_succeed_while_a_task_may_still_write(cli):
     await cli.deploy(1)
     service = cli.door.store.view().by_name(Service, "shop_web")

@@ -14,6 +14,7 @@ from ..resources.patch import labels_of, read, write
 from ..resources.service_values import mode_of
 from ..resources.stack_successors import find_shared_data
 from ..rules.findings import Finding
+from ..rules.job_labels import CRON, ON_DEMAND
 from . import progress
 from .changes import DEPENDENCY, INVALID, TWO_WRITERS, UNSHARED, DeclareService, Plan
 from .data.backup_plans import BACKUPS, COMMAND
@@ -45,7 +46,7 @@ def list_active_services(state: State) -> list[str]:
     found = []
     for name, service in sorted(state.services.items()):
         has_tasks = any(task["Status"]["State"] not in progress.ENDED for task in state.list_tasks(service))
-        if has_tasks or progress.CRON_LABEL in labels_of(service) or not is_one_shot(service, state):
+        if has_tasks or _has_schedule(service["Spec"]) or not is_one_shot(service, state):
             found.append(state.to_short_name(name))
     return found
 
@@ -98,8 +99,12 @@ def plan_scale(state: State, counts: Mapping[str, int], deployed: Specs) -> Plan
     return plan
 
 
+def _has_schedule(spec: Json) -> bool:
+    return bool(labels_of(spec).get(CRON, ON_DEMAND) != ON_DEMAND)
+
+
 def _describe_kind(spec: Json) -> str:
-    if progress.CRON_LABEL in labels_of(spec):
+    if _has_schedule(spec):
         return "a scheduled job"
     return "a job" if mode_of(spec).endswith("-job") else "global"
 

@@ -84,4 +84,4 @@ class DropWatch:
 
     def _advise(self, task: str, before: str, after: str) -> str:
         since, until = "" if before == BEGINNING else f" --since {before}", "" if after == END else f" --until {after}"
-        return f"`swarm -p {self._stack} logs --task {task[:12]}{since}{until}` prints them"
+        return f"`swarm -p {self._stack} logs --task {task[:12]}{since}{until}` prints those that are kept"

@@ -16,7 +16,7 @@ from tests.support.buildx import hide_buildx
 from tests.support.playbooks import play
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.lab(count=1, engine="28.5"), pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.lab(count=2, engine="28.5"), pytest.mark.timeout(900)]
 
 SERVE_REPOSITORY = f"""git init -q /srv/site.git; cd /srv/site.git; echo '{build_corpus.COPY_ALL}' > Dockerfile
 git add .; git -c user.name=a -c user.email=a@test commit -qm one
@@ -27,7 +27,8 @@ ONE_BUILD = "services: {web: {build: ., command: [x], scale: 0}}"
 @pytest.fixture(scope="module")
 def user(lab, tmp_path_factory):
     host, home = deploying.project_cluster(lab), tmp_path_factory.mktemp("builds")
-    host.engine("tag", "alpine", BASE)
+    for builder in lab:
+        builder.engine("tag", "alpine", BASE)
     host.exec("sh", "-ec", SERVE_REPOSITORY)
     build_corpus.write_project(home / "corpus")
     return deploying.RemoteProject(host, home / "corpus", deploying.laptop(lab, home, host))
@@ -78,14 +79,23 @@ def test_an_edit_that_keeps_size_and_time_reaches_the_image(user, way, tmp_path)
         assert user.manager.engine(f"run --rm edit-{way}-web cat /line").out == text
 
 
-def test_ctrl_c_ends_a_build_that_the_managers_cli_runs(user, tmp_path):
-    host = user.manager
+def test_another_host_builds_with_buildkit_for_a_laptop_without_buildx(lab, user, tmp_path):
+    project = deploying.RemoteProject(user.manager, tmp_path / "far", user.variables | hide_buildx(tmp_path))
+    project.write("compose.yaml", ONE_BUILD)
+    project.write("Dockerfile", f"FROM {BASE}\nRUN --network=none <<EOT\necho ran > /proof\nEOT\n")
+    project.deploy("--builder=host2")
+    assert lab.host("host2").engine("run --rm far-web cat /proof").out == "ran"
+
+
+@pytest.mark.parametrize("option", ["", "--builder=host2"])
+def test_ctrl_c_ends_a_build_that_the_managers_cli_runs(lab, user, option, tmp_path):
+    host, builder = user.manager, lab.host("host2") if option else user.manager
     project = deploying.RemoteProject(host, tmp_path / "stuck", user.variables | hide_buildx(tmp_path))
     project.write("compose.yaml", ONE_BUILD)
     project.write("Dockerfile", f"FROM {BASE}\nRUN --network=none sleep 9999\n")
-    with project.started("exec swarm deploy") as process:
-        eventually(lambda: "sleep 9999" in host.exec("ps ax").out)
+    with project.started(f"exec swarm deploy {option}") as process:
+        eventually(lambda: "sleep 9999" in builder.exec("ps ax").out)
         os.killpg(process.pid, signal.SIGINT)
         process.communicate()
-    eventually(lambda: "sleep 9999" not in host.exec("ps ax").out)
+    eventually(lambda: "sleep 9999" not in builder.exec("ps ax").out)
     eventually(lambda: "swarm-build" not in host.exec("ls /var/tmp /dev/shm").out)

@@ -309,6 +309,15 @@ async def test_the_classic_builder_builds_only_what_it_understands(deploy, door,
     manager.load_image()
     await deploy()
     assert manager.docker("run", "--rm", "shop-web", "ls", "-A", "/www") == "line"
+    (project / "app/.dockerignore").write_text("bulk\nlogs\n!**/.keep\n")
+    (project / "app/logs").mkdir()
+    (project / "app/logs/.keep").touch()
+    for target, deploy_link in (("/a", deploy), ("/b", deploy), ("/c", lambda: run_module(door, project))):
+        (project / "app/link").unlink(missing_ok=True)
+        (project / "app/link").symlink_to(target)
+        await deploy_link()
+        shown = manager.docker("run", "--rm", "shop-web", "sh", "-c", "readlink /www/link; ls -A /www/logs")
+        assert shown.split() == [target, ".keep"]
     before = listed(manager)
     (project / "app/Dockerfile").write_text("FROM localhost/tiny:1\nRUN <<EOT\ntouch /built\nEOT\n")
     assert "heredoc in line 2" in await deploy(code=1)

@@ -267,9 +267,11 @@ class Stack(Declaration):
         if not recipe["folder"]:
             environment |= build_script.request_buildkit(recipe, os.environ)
             answer = self.module.run_command([*docker, *build_script.BUILDER_PROBE], environ_update=environment)[1]
-            if is_classic := not build_script.shows_buildkit(answer):
+            omissions: list[str] = []
+            if not build_script.shows_buildkit(answer):
                 build_script.require_classic_support(recipe, "this host")
-            command = ["sh", "-c", build_script.write_build_script(command, {}, is_classic=is_classic)]
+                command, omissions = build_script.adapt_to_classic(recipe, command)
+            command = ["sh", "-c", build_script.write_build_script(command, {}, omissions=omissions)]
         # The shell only connects the archive, which may be too large for memory, to standard input.
         shell = ["sh", "-c", 'exec "$@" < "$0" 2>&1', self.params["contexts"][digest] or "/dev/null"]
         code, output, _errors = self.module.run_command(

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import IO, TYPE_CHECKING
 
-from ..deploy.image.build_script import CONTEXT, OWN_DOCKERFILE
+from ..deploy.image.build_script import CONTEXT, NO_CACHE, NO_IGNORE_FILE, OWN_DOCKERFILE
 from .context_copy import CopyWriter
 
 if TYPE_CHECKING:
@@ -161,6 +161,19 @@ class Context:
         full = os.path.join(self.folder, path)
         mode = os.lstat(full).st_mode
         return path, mode, read_content(full, mode)
+
+    def list_classic_workarounds(self) -> Iterator[str]:
+        """Yield what the classic builder needs for these files.
+
+        Its cache knows a link only by the file that it leads to. Its CLI applies .dockerignore again, and misses
+        exceptions in ignored folders. For a Dockerfile outside the context, it adds a random line to that file."""
+        sent = {"", *self.paths}
+        if not self.dockerfile or any(posixpath.dirname(path) not in sent for path in self.paths):
+            yield NO_IGNORE_FILE
+        links = (path for path in self.paths if os.path.islink(f"{self.folder}/{path}"))
+        targets = (posixpath.join(posixpath.dirname(path), os.readlink(f"{self.folder}/{path}")) for path in links)
+        if not sent.issuperset(map(posixpath.normpath, targets)):
+            yield NO_CACHE
 
     def pack(self, target: IO[bytes]) -> None:
         """Write the folder build_script.FILES as a compressed tar archive."""

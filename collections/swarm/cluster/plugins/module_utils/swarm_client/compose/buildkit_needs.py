@@ -7,7 +7,9 @@ without the body, and leaves TARGETARCH empty.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
+
+from .dockerfile import list_instructions, split_lines
 
 _KEYS_OF_OPTIONS = {
     "--secret": "build.secrets",
@@ -30,36 +32,14 @@ def find_buildkit_need(dockerfile: str, arguments: Sequence[str]) -> str:
             return key
     if _OTHER_FRONTEND.match(dockerfile):
         return "the Dockerfile's syntax line"
-    lines = [line.strip() for line in dockerfile.split("\n")]
+    lines = split_lines(dockerfile)
     assigned = set(re.findall(r"(\w+)=", " ".join(arguments)))
-    for number, verb, text in _list_instructions(lines, options.get("--target", "")):
+    for number, verb, text in list_instructions(lines, options.get("--target", "")):
         assigned.update(re.findall(r"(\w+)=(?!\"?\$\{?\1)", text))
         empty_variables = [name for name in _PLATFORM_VARIABLE.findall(text) if name not in assigned]
         if feature := _find_new_syntax(verb, text, lines[number:]) or next(iter(empty_variables), ""):
             return f"{feature} in line {number} of the Dockerfile"
     return ""
-
-
-def _list_instructions(lines: Sequence[str], target: str) -> Iterator[tuple[int, str, str]]:
-    """Yield each instruction's first line number, verb and other text, up to the end of the stage `target`."""
-    escape = "`" if any(re.fullmatch(r"(?i)#\s*escape\s*=\s*`", line) for line in lines[:3]) else "\\"
-    words: list[str] = []
-    first, is_in_target = 0, False
-    for number, line in enumerate(lines, 1):
-        if not line or line.startswith("#"):
-            continue
-        first = first if words else number
-        words += line.removesuffix(escape).split()
-        if line.endswith(escape):
-            continue
-        verb, words, rest = words[0].upper(), [], words[1:]
-        if verb == "FROM":
-            if is_in_target:
-                return
-            is_in_target = [word.lower() for word in rest[-2:]] == ["as", target.lower()]
-        if verb == "ONBUILD" and rest:
-            verb = rest.pop(0).upper()
-        yield first, verb, " ".join(rest)
 
 
 def _find_new_syntax(verb: str, text: str, later_lines: Sequence[str]) -> str:

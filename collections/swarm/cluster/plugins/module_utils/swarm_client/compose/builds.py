@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import graphlib
 import hashlib
 import json
@@ -11,17 +10,16 @@ import re
 from dataclasses import dataclass, field, replace
 
 from ..deploy.image.build_script import CONTEXT, FILES, OWN_DOCKERFILE
-from ..resources.service_values import image_name
 from .build_context import Context, Rule, find_mask, is_excluded, parse_ignore_rules
 from .buildkit_needs import find_buildkit_need
 from .content import Content
+from .dockerfile import list_base_images, shorten_image_name
 from .nodes import Node
 from .objects import Objects
 from .placeholders import describe_placeholders
 from .project import Project, add_default_context
 from .request import CLUSTER, SHELL, read_local_file
 from .shapes import is_url
-from .variables import substitute_variables
 from .yaml_text import decode_text
 
 _OPTIONS = {"target": "--target", "network": "--network", "shm_size": "--shm-size"}
@@ -43,6 +41,7 @@ class Build:
     needs: tuple[str, ...] = ()  # the images that it starts from or copies from
     placeholders: tuple[tuple[str, str], ...] = ()  # the paths of its context that git has not fetched, with messages
     buildkit_need: str = ""
+    classic_workarounds: tuple[str, ...] = ()
 
 
 def translate_build(service: Node, objects: Objects, digests: dict[str, str]) -> Build:
@@ -60,6 +59,7 @@ def translate_build(service: Node, objects: Objects, digests: dict[str, str]) ->
         for part in context.parts:
             unfetched.update(describe_placeholders(part.folder, part.paths, start))
             _warn_about_secrets(service["build"], part, objects)
+        workarounds = tuple(context.list_classic_workarounds())
         if context.parts:
             key = repr(context)
             content = digests[key] = digests.get(key) or context.compute_digest()
@@ -84,9 +84,10 @@ def translate_build(service: Node, objects: Objects, digests: dict[str, str]) ->
         context=context if context.parts else None,
         local=build["secrets"] or build["ssh"] or None,
         environment=environment,
-        needs=_list_base_images(text, arguments),
+        needs=list_base_images(text, arguments),
         placeholders=tuple(unfetched.items()),
         buildkit_need=need,
+        classic_workarounds=workarounds,
     )
 
 
@@ -106,23 +107,12 @@ def _list_secret_files(project: Project) -> list[str]:
     return files
 
 
-def _list_base_images(text: str, arguments: list[str]) -> tuple[str, ...]:
-    values = {name: value.strip("\"'") for name, value in reversed(re.findall(r"(?im)^\s*ARG\s+(\w+)=(\S*)", text))}
-    values.update(
-        it.removeprefix("--build-arg=").partition("=")[::2] for it in arguments if it.startswith("--build-arg=")
-    )
-    stages = re.findall(r"(?im)^\s*FROM\s.*\sAS\s+(\S+)", text)
-    stages += [it.split("=")[1] for it in arguments if it.startswith("--build-context=") and f"={FILES}/" in it]
-    names = [it.partition("=docker-image://")[2] for it in arguments if it.startswith("--build-context=")]
-    for word in re.findall(r"(?im)(?:^\s*FROM\s+(?:--\S+\s+)*|^[^#\n]*[-,=]from=)([^\s,]+)", text):
-        with contextlib.suppress(ValueError):  # the build reports it
-            names.append(substitute_variables(word.strip("\"'"), values, lambda _name: None))
-    return tuple(image_name(name) for name in names if name and name not in stages)
-
-
 def include_base_digests(builds: dict[str, Build], services: Node) -> dict[str, Build]:
     """Return the builds, by image name, with digests that include those of their base images in the project."""
-    bases = {name: [it for it in build.needs if builds.get(it, build) != build] for name, build in builds.items()}
+    declared, bases = {shorten_image_name(name): name for name in builds}, {}
+    for name, build in builds.items():
+        own = (declared[it] for it in build.needs if it in declared)
+        bases[name] = [it for it in own if builds[it] != build]
     try:
         order = list(graphlib.TopologicalSorter(bases).static_order())
     except graphlib.CycleError as error:

@@ -192,6 +192,7 @@ def _make_recipes(built: dict[str, Build], local: LocalPaths, project: Project) 
             entry["tags"] = list(dict.fromkeys([*entry["tags"], *names]))
             entry["placeholders"] = dict(build.placeholders)
             entry["buildkit_need"] = build.buildkit_need
+            entry["classic_workarounds"] = list(build.classic_workarounds)
             entry["always"] = entry["always"] or service.get("pull_policy") == "build"
     for path, (digest, _content) in local.images.items():
         found[digest] = Recipe(arguments=[], tags=[], always=False, bases=[], folder=path)

@@ -81,6 +81,7 @@ class Recipe(TypedDict):
     folder: str
     placeholders: NotRequired[dict[str, str]]  # by path: says what git has not fetched of its files
     buildkit_need: NotRequired[str]  # a part of it that the classic builder would misread
+    classic_workarounds: NotRequired[list[str]]  # as build_script names them
     taken: NotRequired[Taken]
     platform: NotRequired[str]  # from the option; the digest does not depend on it
 

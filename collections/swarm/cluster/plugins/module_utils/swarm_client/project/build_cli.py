@@ -53,15 +53,17 @@ def pack_context(subject: str, build: Build, script: str = "") -> Iterator[IO[by
 @contextlib.contextmanager
 def copy_context(recipe: Recipe, build: Build, command: list[str], has_buildkit: bool) -> Iterator[list[str]]:
     """Copy a build's files for this machine's CLI, and yield the command with the paths of the copies."""
+    omissions: list[str] = []
     if not has_buildkit:
         build_script.require_classic_support(recipe, "this machine")
+        command, omissions = build_script.adapt_to_classic(recipe, command)
     if not isinstance(build.context, Context):
         yield command
         return
     with tempfile.TemporaryDirectory(prefix="swarm-build.", dir=_choose_temporary_folder()) as root:
         try:
             build.context.copy(root)
-            for path in () if has_buildkit else build_script.list_classic_omissions(command):
+            for path in omissions:
                 with contextlib.suppress(FileNotFoundError):
                     os.unlink(f"{root}/{path}")
             # BuildKit finds the files of the last build by the name of the context's folder.

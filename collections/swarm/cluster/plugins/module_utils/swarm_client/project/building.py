@@ -22,8 +22,14 @@ from ..compose.translation import Translation
 from ..deploy.data.folder_reading import find_folder_base
 from ..deploy.data.project_folders import format_folder
 from ..deploy.desired import LOCAL, Desired, Options
-from ..deploy.image.build_host import open_host_socket
-from ..deploy.image.build_script import BUILDER_PROBE, HEARTBEAT, request_buildkit, write_build_script
+from ..deploy.image.build_host import name_relayed_cli, open_host_socket
+from ..deploy.image.build_script import (
+    BUILDER_PROBE,
+    HEARTBEAT,
+    request_buildkit,
+    require_classic_support,
+    write_build_script,
+)
 from ..deploy.image.images import BUILD_ENVIRONMENT, BuildFailed
 from ..deploy.image.uploading import count_present_layers, upload_image
 from ..rules.words import format_size
@@ -120,21 +126,20 @@ class Building:
             with pack_context(subject, build) as archive:
                 return self._run_docker(subject, command, environment, archive, is_shown=False)
         has_buildkit = uses_buildkit(["docker", *engine, *BUILDER_PROBE], environment)
-        if not has_buildkit and (login := self._find_buildkit_login(build, settings)):
-            script = write_build_script([*login.docker, *arguments], settings, docker_config=export_docker_config())
-            with pack_context(subject, build, script) as archive:
-                return self._run_docker(subject, login.wrap_command(RUN_SCRIPT), environment, archive)
+        if not has_buildkit and (login := self._find_login(build)):
+            cli = name_relayed_cli(login.remote, self._options.builder) if path else login.docker
+            if uses_buildkit(login.wrap_command(["env", *map("=".join, settings.items()), *cli, *BUILDER_PROBE])):
+                script = write_build_script([*cli, *arguments], settings, docker_config=export_docker_config())
+                with pack_context(subject, build, script) as archive:
+                    return self._run_docker(subject, login.wrap_command(RUN_SCRIPT), environment, archive)
+            require_classic_support(recipe, "this machine, like that on the manager,")
         with copy_context(recipe, build, command, has_buildkit) as located:
             return self._run_docker(subject, located, environment)
 
-    def _find_buildkit_login(self, build: Build, settings: dict[str, str]) -> Tunnel | None:
-        """Return the ssh login to the manager, if the CLI there can run this build with BuildKit."""
-        login = self._find_manager().tunnel
+    def _find_login(self, build: Build) -> Tunnel | None:
+        """Return the ssh login to the manager, if the CLI there may run this build."""
         wants_classic = os.environ.get("DOCKER_BUILDKIT", "").lower() in ("0", "false")
-        if not login or wants_classic or build.local or self._options.builder_socket:
-            return None
-        probe = ["env", *map("=".join, settings.items()), *login.docker, *BUILDER_PROBE]
-        return login if uses_buildkit(login.wrap_command(probe)) else None
+        return None if wants_classic or build.local else self._find_manager().tunnel
 
     @cached_property
     def _local(self) -> LocalBuilder:

@@ -112,7 +112,7 @@ class Tunnel:
     """An ssh tunnel from `path` to the socket `remote`. With `sudo`, it tries sudo if permission is denied."""
 
     def __init__(self, url: str, remote: str, options: Sequence[str] = (), sudo: bool = True) -> None:
-        self._login, self._remote, self._sudo = parse_ssh_login(url), remote, sudo
+        self._login, self.remote, self._sudo = parse_ssh_login(url), remote, sudo
         if not shutil.which("ssh"):
             raise ClientError("an ssh:// address needs the program ssh; install it")
         self._ssh = ["ssh", *options, *_COMMON]
@@ -142,7 +142,7 @@ class Tunnel:
             if control:
                 self.path = f"{folder}/f"
                 self._master = stack.enter_context(
-                    self._open_login(control[1], errors, "-L", f"{self.path}:{self._remote}")
+                    self._open_login(control[1], errors, "-L", f"{self.path}:{self.remote}")
                 )
             if not control or not self._is_answering(timeout):
                 self.path = f"{folder}/r"
@@ -191,8 +191,8 @@ class Tunnel:
 
     def _explain_failure(self, said: str) -> str:
         if "permission denied" in said:
-            return f"this user may not open {self._remote}; add it to the host's group docker\n{said}"
-        return f"nothing answers at {self._remote}; is swarm-agent running?\n{said}".strip()
+            return f"this user may not open {self.remote}; add it to the host's group docker\n{said}"
+        return f"nothing answers at {self.remote}; is swarm-agent running?\n{said}".strip()
 
 
 class KeyTunnel(Tunnel):

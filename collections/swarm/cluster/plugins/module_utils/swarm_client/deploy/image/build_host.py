@@ -1,11 +1,17 @@
-"""Reaches the host that a deployment builds on, if that is not the manager."""
+"""Reaches the host that a deployment builds on, if that is not the manager.
+
+As a program on a manager, it runs the docker CLI against that host: `python -m … SOCKET HOST ARGUMENT…`.
+"""
 
 from __future__ import annotations
 
 import contextlib
 import http.client
+import signal
 import socket
 import socketserver
+import subprocess
+import sys
 import tempfile
 import threading
 from collections.abc import Iterator
@@ -17,6 +23,7 @@ from ...resources import image_copies
 
 POLL = 0.2  # seconds
 CHUNK = 1 << 16  # bytes
+_AGENTS_PYTHON = '"$(dirname "$(readlink /usr/local/bin/swarmctl)")/python"'
 
 
 def _connect_agent(manager: str, node: str) -> socket.socket:
@@ -84,3 +91,27 @@ def copy_to_manager(client: Client, host: str, reference: str, timeout: float) -
     time, and may fail."""
     with contextlib.suppress(ClientError):
         list(image_copies.push_image(client, reference, host, [client.get("/info")["Swarm"]["NodeID"]], timeout))
+
+
+def name_relayed_cli(manager: str, host: str) -> list[str]:
+    """Return the command that stands for `docker` on a manager, and reaches `host` through the socket `manager`.
+
+    With an agent before 0.9, it prints nothing."""
+    return ["sh", "-c", f'exec {_AGENTS_PYTHON} -Im swarm_client.deploy.image.build_host "$@"', "sh", manager, host]
+
+
+def _run_relayed_cli(manager: str, host: str, *arguments: str) -> int:
+    with (
+        open_host_socket(Client(manager), manager, host) as path,
+        subprocess.Popen(["docker", f"--host=unix://{path}", *arguments]) as cli,
+    ):
+        for number in (signal.SIGHUP, signal.SIGTERM):
+            signal.signal(number, lambda _number, _frame: cli.terminate())
+        return cli.wait()
+
+
+if __name__ == "__main__":
+    try:
+        sys.exit(_run_relayed_cli(*sys.argv[1:]))
+    except ClientError as error:
+        sys.exit(str(error))

@@ -17,6 +17,7 @@ FILES = "./swarm-build-files"
 CONTEXT, OWN_DOCKERFILE = "context", "dockerfile/Dockerfile"
 BUILDER_PROBE = ("build", "--help")
 HEARTBEAT = "\0"
+NO_CACHE, NO_IGNORE_FILE = "no-cache", "no-ignore-file"  # what makes the classic builder give the right files
 
 # A new BUILDX_CONFIG keeps BuildKit from taking a file of an earlier build that has the same size and time.
 # Without a terminal, only a failed write tells that the user is gone. So the script writes a HEARTBEAT each second.
@@ -71,15 +72,16 @@ def require_classic_support(recipe: Recipe, place: str) -> None:
         )
 
 
-def list_classic_omissions(arguments: Sequence[str]) -> list[str]:
-    """Return the files in FILES that the classic builder must not get.
-
-    For a Dockerfile outside the context, it adds a random line to .dockerignore, which would defeat its cache."""
-    return [f"{CONTEXT}/.dockerignore"] if f"--file={FILES}/{OWN_DOCKERFILE}" in arguments else []
+def adapt_to_classic(recipe: Recipe, command: Sequence[str]) -> tuple[list[str], list[str]]:
+    """Return the command for the classic builder, and the files in FILES that it must not get."""
+    workarounds, adapted = recipe.get("classic_workarounds", ()), list(command)
+    if NO_CACHE in workarounds:
+        adapted.insert(adapted.index("--force-rm"), "--no-cache")
+    return adapted, [f"{CONTEXT}/.dockerignore"] if NO_IGNORE_FILE in workarounds else []
 
 
 def write_build_script(
-    command: Sequence[str], environment: Mapping[str, str], *, is_classic: bool = False, docker_config: str = ""
+    command: Sequence[str], environment: Mapping[str, str], *, omissions: Sequence[str] = (), docker_config: str = ""
 ) -> str:
     """Return a script for `sh` that unpacks FILES from its input, runs a build, and leaves nothing behind.
 
@@ -87,8 +89,7 @@ def write_build_script(
     steps = [f"export {name}={shlex.quote(value)}" for name, value in environment.items()]
     if any(FILES in word for word in command):
         steps.append(_UNPACK)
-    if is_classic:
-        steps += [f"rm -f {FILES}/{path}" for path in list_classic_omissions(command)]
+    steps += [f"rm -f {FILES}/{path}" for path in omissions]
     if docker_config:
         steps.append(_LOG_IN.format(shlex.quote(docker_config)))
     return _SCRIPT.format(preparation="\n".join(steps), command=shlex.join(command))

@@ -96,8 +96,7 @@ def check_write(view: Reader, new: Declared, old: Declared | None = None) -> Non
         return
     breaches = list(_check_object(view, preview, setup.settings, new, old))
     if isinstance(new, Service):
-        earlier_limit = _read_memory(old.spec) if isinstance(old, Service) else 0  # the setting may be lower by now
-        breaches += _check_size(new.spec, max(setup.settings.memory, earlier_limit))
+        breaches += _check_size(new.spec, max(setup.settings.memory, preview.memory))
         breaches += [*_check_volumes(view, stack, new.spec), *_check_ports_and_labels(preview, new.spec)]
     if breaches:
         refusal = Forbidden(f"not allowed in a preview: {'; '.join(dict.fromkeys(cause for _, cause in breaches))}")

@@ -45,6 +45,8 @@ def test_only_untracked_files_of_another_machine_need_consent(tmp_path, on_serve
         return [it.words for it in found if "www/photo" in it.fact]
 
     assert list_deletions() == expected
+    as_preview = replace(world.planned_from[0], preview={"branch": "a"})
+    assert not list(uploads.check_deployment(as_preview, world.planned_from[1], origin(world.folder, "compose.yaml")))
     plan, [checkout] = world.plan(), origin(world.folder, "compose.yaml").inputs.checkouts
     as_rollback = uploads.check_rollback(replace(world.planned_from[1], history=history), plan, "other", checkout)
     assert [it.words for it in as_rollback] == expected

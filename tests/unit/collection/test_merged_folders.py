@@ -26,10 +26,11 @@ from swarm_client.compose.translation import translate_project
 from swarm_client.deploy.data import folder_reading, merges, writes
 from swarm_client.deploy.data.project_folders import parse_files_version, read_mount_labels
 from swarm_client.deploy.deployed import plan_restart
-from swarm_client.deploy.desired import Desired, Options
+from swarm_client.deploy.desired import Desired, Options, assemble_options
 from swarm_client.deploy.plan.planning import make_plan
 from swarm_client.deploy.rollback import plan_rollback
 from swarm_client.deploy.state import FILES, Image, list_mounts
+from swarm_client.resources.origins import Origin
 from swarm_client.rules.folders import SCRATCH, is_in_scratch
 from tests.support.findings import refusals_of
 from tests.support.folder_story import PATHS, STEPS, Story
@@ -177,6 +178,17 @@ def test_a_choice_is_spent_and_never_covers_a_later_write(world):
     world.specs = chosen  # as `docker service rollback` does
     world.restart()
     assert world.files() == {"page": "mine again"} and "both changed ./www/page" in world.shortfalls()[0]
+
+
+def test_a_previews_branch_wins_a_conflict_unless_the_user_chooses(world):
+    world.edit("other", "1")
+    world.deploy()
+    for path in ("page", "other"):
+        world.task_writes(path, "seed")
+        world.edit(path, "branch")
+    options = assemble_options({"prune": False, "timeout": 1}, Desired("s", preview={"branch": "a"}), Origin())
+    assert world.deploy({"www/other": "task"}, prefers_project=options.prefers_project) == ""
+    assert world.files() == {"page": "branch", "other": "seed"}
 
 
 def test_the_closest_choice_wins_and_a_wrong_one_is_refused(world):

@@ -198,9 +198,40 @@ async def test_a_refused_preview_takes_no_place_and_the_set_up_can_allow_a_harml
 async def test_an_env_file_in_a_build_context_needs_consent(shop):
     (shop.folder / "Dockerfile").write_text("FROM scratch\nCOPY . .")
     shop.write(1, build=".")
-    assert "--allow untracked:.env" in await shop("deploy --preview a --dry-run", code=1)
+    assert re.search("dockerignore.* --allow untracked:.env", await shop("deploy --preview a --dry-run", code=1))
     (shop.folder / ".dockerignore").write_text(".env")
     await shop("deploy --preview a --dry-run")
+
+
+async def test_the_previews_variables_win_and_can_name_each_services_url(shop):
+    (shop.folder / "prod.env").write_text("KEY=of-production")
+    api = {"image": "api:1", "labels": {"swarm.http.host": "api.shop.test"}}
+    environment = {"A": "${API}", "B": "${SWARM_PREVIEW_URL_API:?}"}
+    shop.write(1, {"api": api}, env_file="prod.env", environment=environment, labels={"swarm.http.host": "shop.test"})
+    await shop("-p shop-previews env set API=${SWARM_PREVIEW_URL_API}/v1")
+    await shop("deploy --preview a --allow untracked:prod.env")
+    wanted = {"A=https://api.a.preview.test/v1", "B=https://api.a.preview.test", "KEY=of-previews"}
+    assert wanted < set(read_spec(shop, "shop--a_web").task_template.container.env)
+    await shop("-p shop-previews env set API=${SWARM_PREVIEW_URL_APP}")
+    assert "names SWARM_PREVIEW_URL_APP" in await shop("deploy --preview a", code=1)
+
+
+async def test_no_advice_leads_to_productions_variables(shop):
+    shop.write(1, env_file=[".env", "missing.env"])
+    told = await shop("deploy --preview a", code=1)
+    shop.write(1, environment={"URL": "${URL}"})
+    assert "has no URL" in await shop("deploy --preview a")
+    await shop("-p shop-previews env rm URL")
+    told += await shop("deploy --preview a", code=1)
+    assert "`swarm env" not in told and "-p shop-previews env import" in told and "--allow empty:URL" in told
+
+
+async def test_a_lower_memory_limit_keeps_the_way_back(shop, ci):
+    await ci("deploy --preview a")
+    await shop("preview set shop --memory 256M")
+    for line, megabytes in (("deploy", 256), ("rollback --yes", 512)):
+        await ci(f"{line} --preview a")
+        assert read_spec(shop, "shop--a_web").task_template.resources.limits.memory_bytes >> 20 == megabytes
 
 
 async def test_at_the_limits_existing_previews_still_update(shop, ci):
@@ -234,7 +265,8 @@ async def test_no_ordinary_stack_becomes_a_preview(shop, ci):
     for stack in ("shop--staging", "shop-staging", "blog--old"):
         await finish_removal(shop, stack)
     assert "blog--old" in await shop("preview set blog --domain blogs.test", code=1)
-    assert "lies in" in await shop("preview set shop --domain shop-staging.test", code=1)
+    for domain in ("shop-staging.test", "www.shop-staging.test"):
+        assert "lies in" in await shop(f"preview set shop --domain {domain}", code=1)
     assert "reserved" in await shop("-p shop--x deploy", code=1)
     assert "reserved" in await ci("-p shop-previews deploy", code=1)
     assert "access key ci" in await shop("preview off shop", code=1)

@@ -42,7 +42,8 @@ def open_preview(tx: Tx, request: PreviewRequest) -> Preview:
     _count_certificates(tx, setup, [host for host in request.hosts if host not in preview.hosts])
     hosts = list(dict.fromkeys([*request.hosts, *preview.hosts]))  # a rollback needs the earlier ones
     hosts = hosts[: 2 * limits.PREVIEW_HOSTS.most]
-    return tx.update(replace(preview, hosts=hosts, seconds_left=setup.settings.lifetime))
+    memory = max(preview.memory, setup.settings.memory)
+    return tx.update(replace(preview, hosts=hosts, memory=memory, seconds_left=setup.settings.lifetime))
 
 
 def _create_preview(tx: Tx, setup: PreviewSetup, branch: str) -> Preview:

@@ -109,7 +109,7 @@ def _check_domain(view: Reader, project: str, domain: str) -> None:
     for spec in Owners(view).known_specs:
         wanted = routes.routing(spec.labels) if not spec.name.startswith(project + names.SEPARATOR) else None
         for host in wanted.hosts if wanted is not None else ():
-            if host.endswith(f".{domain}"):
+            if names.is_within(host, domain):
                 raise Conflict(f"service {spec.name} has the name {host}, which lies in {domain}", remedy=remedy)
 
 

@@ -121,8 +121,8 @@ class EnvFiles:
 
     def _take_stored_values(self, service: str, entry: Node, own: dict[str, str], members: list[str]) -> dict[str, str]:
         request, file = self._request, self._name_file(entry)
-        known = [name for name in own if name in request.stored]
-        taken = {name: self.choose_value(name, file) for name in (*members, *(known if file == DOT_ENV else ()))}
+        known = [name for name in own if name in request.stored] if file == DOT_ENV or request.prefers_stored else []
+        taken = {name: self.choose_value(name, file) for name in (*members, *known)}
         self.handed.update(taken)
         if added := sorted(taken.keys() - own.keys()):
             self.notes.append(f"For {file}, service {service} gets these stored variables: {', '.join(added)}.")

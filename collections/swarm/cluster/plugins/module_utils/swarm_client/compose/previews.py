@@ -13,7 +13,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any
 
-from ..resources.previews import PreviewTarget, advise_variables
+from ..resources.previews import PreviewTarget, advise_variables, redirect_advice
 from ..resources.stack_variables import Variables
 from ..resources.volumes import LABEL, MANAGED, SHARED
 from ..rules import preview_names as names
@@ -24,6 +24,7 @@ from .request import CLUSTER, DOT_ENV, SHELL, Request
 
 _DROPPED_KEYS = ("ports", "logging", "scale", "mem_limit", "mem_reservation", "memswap_limit")
 _DROPPED_ROUTE_LABEL = re.compile(rf"swarm\.http\..*(redirect_from|header\.{names.ROBOTS[0]})", re.IGNORECASE)
+_OWN_VARIABLE = re.compile(r"\$\{(SWARM_PREVIEW\w*)\}")
 _PATH_VARIABLES = ("PWD", "HOME")
 
 
@@ -36,17 +37,23 @@ def load_preview(
         "SWARM_PREVIEW_HOST": target["host"],
         "SWARM_PREVIEW_URL": f"https://{target['host']}",
     }
-    try:
-        project = load_project(_isolate_request(request, target["stack"], stored, given, own), findings)
-    except ComposeError as error:
-        lacks_value = findings.needs_variable or DOT_ENV in str(error)
-        raise ComposeError(f"{error}\n{advise_variables(target)}" if lacks_value else str(error)) from None
+    if asked_urls := _find_url_variables(request, stored):  # only the loaded project says what they are
+        guessed = dict.fromkeys(asked_urls, own["SWARM_PREVIEW_URL"])
+        draft = _load_isolated(request, target, stored, given, own | guessed, Findings())
+        drafted = dict(draft.document["services"].items())
+        own |= _list_service_urls(drafted, _map_hosts(drafted, target["host"]))
+    project = _load_isolated(request, target, stored, given, own, findings)
     asked = {blank["name"] for blank in findings.blanks}
     asked.update(name for _key, it in project.document["services"].items() for name in _list_unset(it["environment"]))
     if ignored := sorted(asked.intersection(request.variables).difference(project.request.variables)):
         findings.warnings.append(f"the preview does not get {', '.join(ignored)}. {advise_variables(target)}")
     services = dict(project.document["services"].items())
     hosts = _map_hosts(services, target["host"])
+    if not hosts:
+        findings.warnings.append(
+            "no service has a route, so the preview has no URL. Give one the label swarm.http.host, or use "
+            "`swarm forward --preview BRANCH`."
+        )
     environment = own | _list_service_urls(services, hosts)
     for name, service in services.items():
         confined = _confine_service(name, service, target, hosts)
@@ -59,6 +66,29 @@ def load_preview(
         triggers={},
         preview=target,
     )
+
+
+def _find_url_variables(request: Request, stored: Variables) -> set[str]:
+    """Return the variables with a service's URL that the files or the stored values name."""
+    texts = [request.join_sources(), *(it.value for it in stored.values())]
+    texts += [data.decode(errors="replace") for data in request.files.values()]
+    return set(re.findall(r"SWARM_PREVIEW_URL_\w+", "\n".join(texts)))
+
+
+def _load_isolated(
+    request: Request,
+    target: PreviewTarget,
+    stored: Variables,
+    given: Mapping[str, str],
+    own: Mapping[str, str],
+    findings: Findings,
+) -> Project:
+    try:
+        return load_project(_isolate_request(request, target["stack"], stored, given, own), findings)
+    except ComposeError as error:
+        text = redirect_advice(str(error), target)
+        lacks_value = findings.needs_variable or DOT_ENV in text
+        raise ComposeError(f"{text}\n{advise_variables(target)}" if lacks_value else text) from None
 
 
 def _describe_omissions(declared: Node, confined: Node) -> list[str]:
@@ -95,7 +125,9 @@ def _isolate_request(
         return request.files[path] if path in request.files else request.read(path)
 
     def expand(value: str) -> str:
-        return re.sub(r"\$\{(\w+)\}", lambda found: own.get(found[1], found[0]), value)
+        for name in (it for it in _OWN_VARIABLE.findall(value) if it not in own):
+            raise ComposeError(f"a stored value names {name}, but the preview has only {', '.join(own)}")
+        return _OWN_VARIABLE.sub(lambda found: own[found[1]], value)
 
     named = {source: values for source, values in request.layers.items() if source not in (SHELL, CLUSTER, DOT_ENV)}
     if any(os.path.basename(path) == DOT_ENV for source in named for path in source.split(", ")):
@@ -103,7 +135,8 @@ def _isolate_request(
     paths = {name: value for name, value in request.layers[SHELL].items() if name in _PATH_VARIABLES}
     local = {SHELL: {**paths, **given, **own}, **named}
     opened = [path for path in request.opened if os.path.basename(path) != DOT_ENV]
-    isolated = replace(request, name=stack, read=read, files={}, opened=opened).apply_layers(local, {})
+    isolated = replace(request, name=stack, read=read, files={}, opened=opened, prefers_stored=True)
+    isolated = isolated.apply_layers(local, {})
     return isolated.apply_layers({**local, CLUSTER: {name: expand(it.value) for name, it in stored.items()}}, stored)
 
 

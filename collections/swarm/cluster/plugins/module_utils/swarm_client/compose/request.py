@@ -49,6 +49,7 @@ class Request:
     layers: Layers = field(default_factory=dict, repr=False)  # where `variables` come from
     local_variables: Mapping[str, str] = field(default_factory=dict, repr=False)  # `variables` without the cluster
     is_searched: bool = False  # COMPOSE_FILE or the usual names have given `sources`
+    prefers_stored: bool = False  # a stored variable wins in each env file, not only in `.env`
 
     def shorten_path(self, path: str) -> str:
         """Shorten a path for messages."""

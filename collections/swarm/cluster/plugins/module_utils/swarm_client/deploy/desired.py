@@ -223,6 +223,7 @@ class Options:
     lenient: bool = False
     keep_task: Sequence[str] = ()  # paths of the project where the task's version wins a conflict
     keep_project: Sequence[str] = ()
+    prefers_project: bool = False  # the project's version wins all other conflicts
     origin: Origin = field(default_factory=Origin)
     logins: LoginOptions = field(default_factory=LoginOptions)
 
@@ -239,6 +240,7 @@ def assemble_options(given: Mapping[str, Any], desired: Desired, origin: Origin,
         timeout=given.get("wait_timeout", given["timeout"]),
         keep_task=given.get("keep_task", ()),
         keep_project=given.get("keep_project", ()),
+        prefers_project=bool(desired.preview),
         origin=limit_origin(origin, desired.named),
         logins=LoginOptions(use_docker=not given.get("no_registry_auth")),
     )

@@ -10,6 +10,7 @@ from ..api import caller
 from ..api.client import Client
 from ..api.errors import ClientError
 from ..resources import history
+from ..resources.previews import redirect_advice
 from ..resources.service import Services
 from ..rules.findings import Consent, Finding, describe_refusal
 from ..rules.grants import ACCESS
@@ -64,6 +65,8 @@ def check_plan(review: Review, consent: Consent, warnings: list[str]) -> None:
         plan.findings = _explain_missing_grants(review)
     values = desired.variables.get("confidential", {})
     plan.findings = [variables.mask_finding(it, values) for it in plan.findings]
+    if target := desired.preview:
+        plan.findings = [replace(it, remedy=redirect_advice(it.remedy, target)) for it in plan.findings]
     _drop_image_warnings(review.services, plan.errors, warnings)
     settle_findings(review.client, plan, consent, warnings)
 

@@ -97,6 +97,11 @@ def advise_variables(target: PreviewTarget) -> str:
     )
 
 
+def redirect_advice(text: str, target: PreviewTarget) -> str:
+    """Return a message whose commands change the previews' variables. As they are, they would change production's."""
+    return text.replace("`swarm env ", f"`swarm -p {names.name_set(target['project'])} env ")
+
+
 def build_settings(given: Mapping[str, Any]) -> Json:
     """Return the API's settings for the options that are not None. Raises ValueError."""
     settings = {name.title(): given[name] for name in ("domain", *DEFAULTS) if given.get(name) is not None}

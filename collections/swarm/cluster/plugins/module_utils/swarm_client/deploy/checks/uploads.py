@@ -29,7 +29,9 @@ DELETE = Kind(
 
 
 def check_deployment(desired: Desired, state: State, origin: Origin) -> Iterator[Finding]:
-    """Yield each merged folder that loses files which may exist nowhere else."""
+    """Yield each merged folder that loses files which may exist nowhere else. A preview has only copies."""
+    if desired.preview:
+        return
     merged = collect_wanted_versions([service["Spec"] for service in (state.departed | state.services).values()])
     for folder in desired.folders:
         volume, path = folder["volume"], folder["path"]

@@ -152,7 +152,7 @@ def _to_absolute_path(path: str) -> str:
 
 def _select_choices(folder: str, options: Options) -> list[tuple[str, str]]:
     """Return the user's choices that concern a folder: each side with a path of a listing, or with "." for all."""
-    found: dict[str, str] = {}
+    found = {".": "project"} if options.prefers_project else {}
     given = [("task", it) for it in options.keep_task] + [("project", it) for it in options.keep_project]
     for side, path in sorted(given, key=lambda it: len(_to_absolute_path(it[1]))):  # the closer one wins
         relative = posixpath.relpath(_to_absolute_path(path), _to_absolute_path(folder))

@@ -267,7 +267,10 @@ async def test_no_ordinary_stack_becomes_a_preview(shop, ci):
     assert "blog--old" in await shop("preview set blog --domain blogs.test", code=1)
     for domain in ("shop-staging.test", "www.shop-staging.test"):
         assert "lies in" in await shop(f"preview set shop --domain {domain}", code=1)
-    assert "reserved" in await shop("-p shop--x deploy", code=1)
+    await ci("deploy --preview a")
+    for stack in ("shop--x", "shop--a"):
+        assert "deploy --preview BRANCH" in await shop(f"-p {stack} deploy", code=1)
+    await finish_removal(shop, "shop--a")
     assert "reserved" in await ci("-p shop-previews deploy", code=1)
     assert "access key ci" in await shop("preview off shop", code=1)
     assert shop.door.store.view().all(Service) == services

@@ -46,7 +46,10 @@ def choose_backups(view: Reader, seed: str, settled: Mapping[str, str] | None = 
     """Return the seed's newest set. `settled` has the backup jobs of the volumes that are done. Raises Conflict."""
     sources, chosen = _list_sources(view, seed) if seed else [], []
     if seed and not sources:
-        raise Conflict(f"the seed {seed} has no volume with backups, so a preview would start without data")
+        raise Conflict(
+            f"there is no stack {seed} with a backed-up volume, so a preview would start without data",
+            remedy="an administrator can check the seed's name and its backups",
+        )
     for volume in (it for it in sources if it.name not in (settled or ())):
         choice = sets.choose_backup(view, volume, partial(findings.list_readable_backups, view), settled)
         remedy = f"an administrator can run `swarm volume backup {volume.name}`"

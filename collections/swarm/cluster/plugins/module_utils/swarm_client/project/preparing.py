@@ -23,7 +23,7 @@ from ..resources.history import read_history
 from ..resources.origins import Origin
 from ..resources.stack_variables import list_variables, read_variables
 from ..resources.volumes import read_feature_level
-from ..rules.preview_names import name_set
+from ..rules.preview_names import SEPARATOR, name_set
 from .building import Building
 from .origin import read_origin
 
@@ -54,6 +54,12 @@ def load_project_with_variables(
         if not findings.needs_variable:
             raise
         raise ComposeError(f"{error}\nSet each variable, or store it for everybody with `swarm env set`.") from None
+    parent, separator, _branch = project.name.partition(SEPARATOR)
+    if separator and previews.find_setup(find_client(), parent):
+        raise ClientError(
+            f"the name {project.name} is reserved for the previews of {parent}",
+            remedy=f"use `swarm -p {parent} deploy --preview BRANCH`",
+        )
     unset = {it["name"] for it in findings.blanks if not it["default"]} - request.variables.keys()
     if unset and not request.stored:
         findings.warnings += _warn_of_other_stacks(find_client(), project.name, unset)

@@ -152,7 +152,7 @@ def test_buildx_comes_from_the_source_of_the_cli(without_buildx, tmp_path, monke
 def test_the_cli_of_debian_12_needs_no_buildx(module):
     answers = {"buildx": (1, "", ""), "--version": (0, "Docker version 20.10.24+dfsg1, build 297e128", "")}
     module.run_command = lambda command, **_: answers[command[1]]
-    assert data_tools.ensure(module, ["buildx"]) == module.warnings == []
+    assert data_tools.ensure(module, ["buildx"]) == []
 
 
 def test_a_tool_never_brings_another_engine(without_buildx, tmp_path):

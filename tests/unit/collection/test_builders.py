@@ -312,12 +312,12 @@ async def test_the_classic_builder_builds_only_what_it_understands(deploy, door,
     (project / "app/.dockerignore").write_text("bulk\nlogs\n!**/.keep\n")
     (project / "app/logs").mkdir()
     (project / "app/logs/.keep").touch()
-    for target, deploy_link in (("/a", deploy), ("/b", deploy), ("/c", lambda: run_module(door, project))):
+    for target, deploy_link in (("/a", deploy), ("/b", deploy), ("/c", lambda: run_module(door, project, wait=False))):
         (project / "app/link").unlink(missing_ok=True)
         (project / "app/link").symlink_to(target)
         await deploy_link()
-        shown = manager.docker("run", "--rm", "shop-web", "sh", "-c", "readlink /www/link; ls -A /www/logs")
-        assert shown.split() == [target, ".keep"]
+        shown = manager.docker("run", "--rm", "shop-web", "sh", "-c", "stat -c%N /www/link; ls -A /www/logs")
+        assert shown.replace("'", "").split()[-2:] == [target, ".keep"]
     before = listed(manager)
     (project / "app/Dockerfile").write_text("FROM localhost/tiny:1\nRUN <<EOT\ntouch /built\nEOT\n")
     assert "heredoc in line 2" in await deploy(code=1)

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from fnmatch import fnmatchcase
 
 from ..deploy.image.build_script import FILES
 from ..resources.service_values import image_name
@@ -11,6 +12,7 @@ from .variables import substitute_variables
 
 _DEFAULT = re.compile(r"""(\w+)=("[^"]*"|'[^']*'|\S*)""")
 _SOURCE = re.compile(r"(?i)(?:[-=]|, ?)from=([^\s,]+)")
+_TRIMMED = re.compile(r"\$\{(\w+)(##?|%%?)([^}]*)\}")
 _DOCKER_HUB = re.compile(r"((index\.)?docker\.io/)?(library/)?")
 
 
@@ -47,27 +49,43 @@ def shorten_image_name(name: str) -> str:
 
 def list_base_images(dockerfile: str, arguments: Sequence[str]) -> tuple[str, ...]:
     """Return the short names of the images that a build starts from or copies from."""
-    values, contexts = _read_pairs(arguments, "--build-arg="), _read_pairs(arguments, "--build-context=")
-    stages = {name for name, source in contexts.items() if source.startswith(f"{FILES}/")}
-    names = [source.partition("docker-image://")[2] for source in contexts.values()]
-
-    def expand(word: str) -> str:
-        try:
-            return substitute_variables(word.replace('"', "").strip("'"), values, lambda _name: None)
-        except ValueError:  # the build reports it
-            return ""
-
+    given, contexts = _read_pairs(arguments, "--build-arg="), _read_pairs(arguments, "--build-context=")
+    values, copied, stages, has_begun = dict(given), [], set[str](), False
+    starts = [source.partition("docker-image://")[2] for source in contexts.values()]
     for _number, verb, text in list_instructions(split_lines(dockerfile)):
         if verb == "ARG":
             for name, default in _DEFAULT.findall(text):
-                values.setdefault(name, expand(default))
+                if name not in (values if has_begun else given):  # FROM sees only those before the first stage
+                    values[name] = _expand_word(default, values)
         elif verb == "FROM":
-            words = [word for word in text.split() if not word.startswith("--")]
-            names += map(expand, words[:1])
-            stages.update(words[2:3])
+            image, *rest = [word for word in text.split() if not word.startswith("--")] or [""]
+            if (name := _expand_word(image, values)) not in stages:  # a later stage may have its image's name
+                starts.append(name)
+            stages.update(rest[1:])
+            has_begun = True
         else:
-            names += map(expand, _SOURCE.findall(text))
-    return tuple(shorten_image_name(name) for name in names if name and name not in stages)
+            copied += [_expand_word(word, values) for word in _SOURCE.findall(text)]
+    folders = {name for name, source in contexts.items() if source.startswith(f"{FILES}/")}
+    names = (*starts, *(name for name in copied if name not in stages))
+    return tuple(shorten_image_name(name) for name in names if name and name not in folders)
+
+
+def _expand_word(word: str, values: Mapping[str, str]) -> str:
+    plain = _TRIMMED.sub(lambda found: _trim_value(values.get(found[1], ""), found[2], found[3]), word)
+    try:
+        return substitute_variables(plain.replace('"', "").strip("'"), values, lambda _name: None)
+    except ValueError:  # the build reports it
+        return ""
+
+
+def _trim_value(value: str, operator: str, pattern: str) -> str:
+    """Remove a prefix (#) or a suffix (%), as a shell does. A double operator removes the longest."""
+    parts = [(value[:cut], value[cut:]) for cut in range(len(value) + 1)]
+    if operator.startswith("#"):
+        rests = [tail for head, tail in parts if fnmatchcase(head, pattern)]
+    else:
+        rests = [head for head, tail in parts if fnmatchcase(tail, pattern)]
+    return (min if operator[1:] else max)(rests, key=len, default=value)
 
 
 def _read_pairs(arguments: Sequence[str], option: str) -> dict[str, str]:

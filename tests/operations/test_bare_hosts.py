@@ -109,7 +109,9 @@ def test_init_needs_only_the_password(laptop: Laptop, lab: Lab) -> None:
     assert "The cluster default is ready" in ended(terminal)
     assert [node["role"] for node in laptop.run("swarm host ls --json").json] == ["manager"] * 3
     for host in lab:
-        host.exec("command -v haproxy && command -v restic && command -v rsync")
+        host.exec(
+            "command -v haproxy && command -v restic && command -v rsync && command -v git && docker buildx version"
+        )
         assert "io.containerd.snapshotter" in host.engine("info").out
 
 

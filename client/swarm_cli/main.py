@@ -109,7 +109,8 @@ def _cause(error: ClientError) -> str:
 
 def _remind(options: argparse.Namespace, output: Output, message: str) -> None:
     """Typed as it is shown, advice would act on the folder's stack or on the default cluster."""
-    chosen = {"--cluster": options.cluster, "-p": options.project_name}
+    names_stacks = message.count("`swarm ") == message.count("`swarm -p ")
+    chosen = {"--cluster": options.cluster, "-p": None if names_stacks else options.project_name}
     chosen["--preview"] = None if "preview" in message else options.preview
     if given := " ".join(f"{flag} {value}" for flag, value in chosen.items() if value):
         output.aside(f"       The commands in this message may need {given} too.")

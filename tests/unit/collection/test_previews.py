@@ -212,8 +212,9 @@ async def test_the_previews_variables_win_and_can_name_each_services_url(shop):
     await shop("deploy --preview a --allow untracked:prod.env")
     wanted = {"A=https://api.a.preview.test/v1", "B=https://api.a.preview.test", "KEY=of-previews"}
     assert wanted < set(read_spec(shop, "shop--a_web").task_template.container.env)
-    await shop("-p shop-previews env set API=${SWARM_PREVIEW_URL_APP}")
-    assert "names SWARM_PREVIEW_URL_APP" in await shop("deploy --preview a", code=1)
+    await shop("-p shop-previews env set API=$SWARM_PREVIEW_URL_APP/${SWARM_PREVIEW:-x}")
+    assert "API names SWARM_PREVIEW_URL_APP" in await shop("deploy --preview a --allow untracked:prod.env")
+    assert "A=https://a.preview.test/a" in read_spec(shop, "shop--a_web").task_template.container.env
 
 
 async def test_no_advice_leads_to_productions_variables(shop):
@@ -269,7 +270,7 @@ async def test_no_ordinary_stack_becomes_a_preview(shop, ci):
         assert "lies in" in await shop(f"preview set shop --domain {domain}", code=1)
     await ci("deploy --preview a")
     for stack in ("shop--x", "shop--a"):
-        assert "deploy --preview BRANCH" in await shop(f"-p {stack} deploy", code=1)
+        assert (await shop(f"-p {stack} deploy", code=1)).strip().endswith("deploy --preview BRANCH`")
     await finish_removal(shop, "shop--a")
     assert "reserved" in await ci("-p shop-previews deploy", code=1)
     assert "access key ci" in await shop("preview off shop", code=1)

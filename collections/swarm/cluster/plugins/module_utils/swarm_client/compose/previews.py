@@ -24,7 +24,7 @@ from .request import CLUSTER, DOT_ENV, SHELL, Request
 
 _DROPPED_KEYS = ("ports", "logging", "scale", "mem_limit", "mem_reservation", "memswap_limit")
 _DROPPED_ROUTE_LABEL = re.compile(rf"swarm\.http\..*(redirect_from|header\.{names.ROBOTS[0]})", re.IGNORECASE)
-_OWN_VARIABLE = re.compile(r"\$\{(SWARM_PREVIEW\w*)\}")
+_OWN_VARIABLE = re.compile(r"\$(?P<brace>\{)?(?P<name>SWARM_PREVIEW\w*)(?(brace)[^}]*\})")
 _PATH_VARIABLES = ("PWD", "HOME")
 
 
@@ -43,6 +43,10 @@ def load_preview(
         drafted = dict(draft.document["services"].items())
         own |= _list_service_urls(drafted, _map_hosts(drafted, target["host"]))
     project = _load_isolated(request, target, stored, given, own, findings)
+    for name, variable in stored.items():
+        # Another branch may have that service. Without a value, a default could lead to production.
+        for unknown in sorted({found["name"] for found in _OWN_VARIABLE.finditer(variable.value)} - own.keys()):
+            findings.warnings.append(f"{name} names {unknown}, which this preview lacks; it gets the main URL instead")
     asked = {blank["name"] for blank in findings.blanks}
     asked.update(name for _key, it in project.document["services"].items() for name in _list_unset(it["environment"]))
     if ignored := sorted(asked.intersection(request.variables).difference(project.request.variables)):
@@ -125,9 +129,7 @@ def _isolate_request(
         return request.files[path] if path in request.files else request.read(path)
 
     def expand(value: str) -> str:
-        for name in (it for it in _OWN_VARIABLE.findall(value) if it not in own):
-            raise ComposeError(f"a stored value names {name}, but the preview has only {', '.join(own)}")
-        return _OWN_VARIABLE.sub(lambda found: own[found[1]], value)
+        return _OWN_VARIABLE.sub(lambda found: own.get(found["name"], own["SWARM_PREVIEW_URL"]), value)
 
     named = {source: values for source, values in request.layers.items() if source not in (SHELL, CLUSTER, DOT_ENV)}
     if any(os.path.basename(path) == DOT_ENV for source in named for path in source.split(", ")):

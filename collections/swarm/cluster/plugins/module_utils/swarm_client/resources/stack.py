@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from ..api.errors import ClientError
-from .blobs import NAMESPACE as NAMESPACE
+from .blobs import NAMESPACE as NAMESPACE  # pylint: disable=useless-import-alias,unused-import
 from .blobs import list_naming_labels
 from .fields import defaults
 from .service_table import FIELDS

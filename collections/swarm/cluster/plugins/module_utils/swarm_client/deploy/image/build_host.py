@@ -112,6 +112,6 @@ def _run_relayed_cli(manager: str, host: str, *arguments: str) -> int:
 
 if __name__ == "__main__":
     try:
-        sys.exit(_run_relayed_cli(*sys.argv[1:]))
+        raise SystemExit(_run_relayed_cli(*sys.argv[1:]))
     except ClientError as error:
-        sys.exit(str(error))
+        raise SystemExit(str(error)) from None

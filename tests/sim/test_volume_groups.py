@@ -12,6 +12,7 @@ from swarm_agent.manager.control.services import create_service
 from swarm_agent.manager.volumes.records import find_volume
 from swarm_agent.model.errors import FailedPrecondition
 from swarm_agent.model.service.depends_on import STACK
+from swarm_agent.model.volume.volume_labels import BESIDE
 
 from .volume_world import simulate, spec_of
 
@@ -41,6 +42,20 @@ def test_a_service_that_returns_to_a_drained_host_takes_its_volumes_to_one_host(
         assert world.info("data").last_move.id == world.info("kept1").last_move.id
 
     simulate(scenario, seed)
+
+
+@pytest.mark.parametrize("is_at_once", [False, True])
+def test_new_volumes_join_those_that_a_later_service_mounts_with_them(is_at_once):
+    async def scenario(world):
+        for name, own, other in (("worker", "uploads", "static"), ("migrate", "static", "uploads")):
+            spec = spec_of(name, own)
+            spec = replace(spec, labels={**spec.labels, BESIDE: other})
+            await world.store.update(lambda tx, spec=spec: create_service(tx, spec, world.rng))
+            await world.wait(0 if is_at_once else 10)
+        await world.until(lambda: world.running("worker") and world.running("migrate"))
+        assert len(owners(world, "uploads", "static")) == 1
+
+    simulate(scenario, 0)
 
 
 def test_the_volumes_of_a_service_without_replicas_leave_together():

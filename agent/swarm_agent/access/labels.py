@@ -90,7 +90,7 @@ RULES: dict[Place, dict[str, AccessRule]] = {
         **_free(backups.PREFIX, "schedule command volumes max_pause before"),  # the commands run in the task
         **_free(backups.PREFIX, "verify verify_command verify_within verify_start"),
         "swarm.volumes": reference(borrowing.check_management),
-        **_free("swarm.volumes.", "scratch replicated data content merged send"),
+        **_free("swarm.volumes.", "scratch replicated data content merged send beside"),
         **_free("swarm.", "cluster.registry_login deploy.data run.detached"),
         runs.RUN_OF: reference(references.run_of),
         runs.RUN_STACK: reference(_same_stack),

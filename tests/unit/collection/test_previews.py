@@ -12,6 +12,8 @@ from swarm_agent.manager.previews import removal
 from swarm_agent.model.kinds import KINDS
 from swarm_agent.model.objects import Network, Secret, Service
 from swarm_agent.model.stack.previews import Preview, PreviewSetup
+from swarm_agent.model.volume.volume_labels import BESIDE
+from swarm_agent.model.volume.volumes import Volume
 from swarm_agent.status import previews as rows
 from swarm_agent.status.schema import Problem
 from swarm_cli.project import deploy
@@ -24,6 +26,7 @@ from swarm_client.compose.translation import translate_project
 from swarm_client.resources.patch import write
 from swarm_client.resources.previews import PATH
 from swarm_client.rules.preview_names import name_stack, read_stack, shorten_branch
+from tests.unit.api.kit import NODE_ID
 
 from .test_history import shop
 from .test_verbs_with_key import change_grant, ci
@@ -225,6 +228,16 @@ async def test_no_advice_leads_to_productions_variables(shop):
     await shop("-p shop-previews env rm URL")
     told += await shop("deploy --preview a", code=1)
     assert "`swarm env" not in told and "-p shop-previews env import" in told and "--allow empty:URL" in told
+
+
+async def test_a_service_names_the_volumes_that_a_later_one_mounts_with_its_own(shop):
+    shop.write(1, {"migrate": {"image": "web:1", "volumes": ["a:/a"]}}, volumes=["a:/a", "b:/b"])
+    await shop("deploy --preview x")
+    assert [read_spec(shop, f"shop--x_{it}").labels.get(BESIDE) for it in ("migrate", "web")] == ["shop--x_b", None]
+    for name in ("shop--x_a", "shop--x_b"):
+        volume = Volume(id=name, name=name, node_id=NODE_ID, hostname="host1", labels={STACK: "shop--x"})
+        await shop.door.store.update(lambda tx, volume=volume: tx.create(volume))
+    assert "no changes" in await shop("deploy --preview x --dry-run")
 
 
 async def test_a_lower_memory_limit_keeps_the_way_back(shop, ci):

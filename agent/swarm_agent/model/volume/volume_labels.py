@@ -21,6 +21,10 @@ ABANDON = "abandon"
 REPLICATED = "swarm.volumes.replicated"
 """On a service: "true" says that its slots copy their data to each other. The cluster cannot see that."""
 
+BESIDE = "swarm.volumes.beside"
+"""On a service: volumes that other services will mount together with its own, separated by commas. A deployment creates
+its services one after the other, so the cluster does not know these yet."""
+
 KEEP_OLD = "swarm.volumes.keep_old"
 """On the cluster: how long the source of a move keeps its copy."""
 KEEP_OLD_DEFAULT = 7 * 24 * 3600 * SECOND

@@ -19,6 +19,7 @@ from .kept_folders import Folders
 from .project_folders import is_data
 
 UNMANAGED = Kind("unmanaged", Severity.WARNING, "the service", "The cluster does not keep its data with its tasks.")
+BESIDE, BESIDE_LEVEL = "swarm.volumes.beside", 7
 ON_HOST = "node.hostname=="
 
 
@@ -173,6 +174,18 @@ def plan_adoptions(users: list[User], specs: dict[str, Json], owners: dict[str, 
     return {
         name: min(found) for name, found in hosts.items() if len(found) == 1 and min(found) and not owners.get(name)
     }
+
+
+def list_companions(users: list[User], owners: dict[str, str]) -> dict[str, str]:
+    """Return the label BESIDE for each service that may create a volume, and mounts only a part of its group's."""
+    found = {}
+    plain_users = [replace(user, volumes=tuple(it for it in user.volumes if "{{" not in it)) for user in users]
+    for group in _group_users(plain_users):
+        names = {name for user in group for name in user.names}
+        for user in group:
+            if names != user.names and not all(map(owners.get, user.names)):
+                found[user.name] = ",".join(sorted(names - user.names))
+    return found
 
 
 def _takes_default(group: list[User], warnings: list[Finding]) -> bool:

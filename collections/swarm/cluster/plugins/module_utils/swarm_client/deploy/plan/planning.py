@@ -174,6 +174,11 @@ def _plan_storage(desired: Desired, state: State, untouched: set[str], plan: Pla
     }
     for short, label in decision.labels.items():
         found[short]["labels"] = {**found[short]["labels"], volumes.LABEL: label}
+    companions = storage.list_companions(managed, owners or {}) if state.level >= storage.BESIDE_LEVEL else {}
+    for short, params in found.items():
+        present = read(specs.get(short), "Labels") or {}  # it stays, or the next deployment would change the service
+        if beside := companions.get(short) or present.get(storage.BESIDE):
+            params["labels"] = {**params["labels"], storage.BESIDE: beside}
     for short, host in hosts.choose_hosts(desired, state, decision.pinned, plan).items():
         found[short]["placement"] = {
             **found[short]["placement"],

@@ -242,3 +242,12 @@ def test_a_worker_must_not_end_where_its_old_version_kept_running(condition, was
     service = make_scene(template=NEW | {"RestartPolicy": {"Condition": condition}})
     watch = Watch(True, frozenset(), was_running=was_running)
     assert watch.compute_status(service, [make_task("new", "complete", "shutdown")], NODES, 0).state == state
+
+
+def test_a_failed_update_shows_the_new_versions_error_although_the_old_version_fails_too():
+    tasks = [make_task(name, "failed", spec=spec) for name, spec in (("new", NEW), ("old", OLD))]
+    for index, task in enumerate(tasks):
+        task |= {"Version": {"Index": index}, "Status": {"State": "failed", "Err": f"{task['ID']} error"}}
+    client = SimpleNamespace(get=lambda path, **_: tasks if path == "/tasks" else [])
+    service = {"ID": "web", "Spec": {"TaskTemplate": OLD}, "UpdateStatus": {"State": "rollback_paused"}}
+    assert rolling.describe_failure(client, service, frozenset()) == ["task new: failed: new error"]

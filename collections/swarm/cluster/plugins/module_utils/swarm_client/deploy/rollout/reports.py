@@ -9,6 +9,7 @@ from ...api.client import Client
 from ...api.errors import ClientError
 from ...resources.ends import read_causes
 from ...resources.patch import read
+from ..progress import is_rolled_back
 from ..traffic.public_ports import list_port_addresses
 
 LOG_LINES = 20
@@ -66,7 +67,11 @@ def describe_failure(client: Client, service: Json, earlier: frozenset[str], che
     if not tasks:
         return []
     rank = {"failed": 3, "rejected": 3, "complete": 2, "starting": 2, "shutdown": 0}
-    task = max(tasks, key=lambda task: (rank.get(task["Status"]["State"], 1), task["Version"]["Index"]))
+    # After a rollback, the old version may be failing too. The user needs the error of the new one.
+    restored = read(service, "Spec.TaskTemplate") if is_rolled_back(service) else None
+    task = max(
+        tasks, key=lambda it: (rank.get(it["Status"]["State"], 1), it["Spec"] != restored, it["Version"]["Index"])
+    )
     if suspects and task["Status"]["State"] != "failed":  # the oldest task has answered the most requests
         task = min(suspects, key=lambda task: task["CreatedAt"])
     status = task["Status"]

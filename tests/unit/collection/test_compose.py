@@ -562,6 +562,7 @@ def test_dockerignore(rules, kept):
         ("FROM shop-base AS shop-base\nFROM shop-base", ""),
         ("ARG A=alpine\nARG A=shop-base\nFROM alpine\nARG A=other\nFROM $A", ""),
         ("ARG A=shop-base-x-y\nARG B=${A%%-x*}-z\nARG C=a/b/${B%-*}\nFROM ${C##*/}", ""),
+        ("FROM alpine\nRUN python <<E\nfrom a import shop-base\nE\nFROM shop-base", ""),
         ("ARG B=other\nFROM $B", "args: [B=shop-base]"),
         ("FROM alpine\nCOPY --from=tools:1 /a /a", ""),
         ("FROM b", "additional_contexts: {b: 'service:base'}"),

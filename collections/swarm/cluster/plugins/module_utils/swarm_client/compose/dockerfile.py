@@ -61,7 +61,7 @@ def list_base_images(dockerfile: str, arguments: Sequence[str]) -> tuple[str, ..
             image, *rest = [word for word in text.split() if not word.startswith("--")] or [""]
             if (name := _expand_word(image, values)) not in stages:  # a later stage may have its image's name
                 starts.append(name)
-            stages.update(rest[1:])
+            stages.update(rest[1:] if rest and rest[0].upper() == "AS" else ())
             has_begun = True
         else:
             copied += [_expand_word(word, values) for word in _SOURCE.findall(text)]

@@ -44,16 +44,16 @@ def test_a_service_that_returns_to_a_drained_host_takes_its_volumes_to_one_host(
     simulate(scenario, seed)
 
 
-@pytest.mark.parametrize("is_at_once", [False, True])
-def test_new_volumes_join_those_that_a_later_service_mounts_with_them(is_at_once):
+@pytest.mark.parametrize(("pause", "stack", "hosts"), [(0, "shop", 1), (10, "shop", 1), (10, "blog", 2)])
+def test_new_volumes_join_those_of_their_stack_that_a_later_service_mounts_with_them(pause, stack, hosts):
     async def scenario(world):
         for name, own, other in (("worker", "uploads", "static"), ("migrate", "static", "uploads")):
-            spec = spec_of(name, own)
+            spec = spec_of(name, own, stack="shop" if name == "worker" else stack)
             spec = replace(spec, labels={**spec.labels, BESIDE: other})
             await world.store.update(lambda tx, spec=spec: create_service(tx, spec, world.rng))
-            await world.wait(0 if is_at_once else 10)
+            await world.wait(pause)
         await world.until(lambda: world.running("worker") and world.running("migrate"))
-        assert len(owners(world, "uploads", "static")) == 1
+        assert len(owners(world, "uploads", "static")) == hosts
 
     simulate(scenario, 0)
 

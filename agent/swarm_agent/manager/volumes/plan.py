@@ -20,14 +20,7 @@ from swarm_agent.model.specs import STOP_GRACE_PERIOD, Mount
 from swarm_agent.model.stack.previews import Preview
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import SECOND, parse_rfc3339, rfc3339
-from swarm_agent.model.volume.volume_labels import (
-    BESIDE,
-    KEEP_OLD,
-    KEEP_OLD_DEFAULT,
-    is_managed,
-    local_mounts,
-    mounts_of,
-)
+from swarm_agent.model.volume.volume_labels import KEEP_OLD, KEEP_OLD_DEFAULT, is_managed, local_mounts, mounts_of
 from swarm_agent.model.volume.volume_messages import DataOrigin, MarkerState, MovePhase
 from swarm_agent.model.volume.volumes import OldCopy, Volume, VolumeMove, VolumeState
 from swarm_agent.store.tx import Tx
@@ -37,7 +30,7 @@ from . import adoption, arrival, borrowers, commands, records, takeover
 from .move import AbortMove, CommitMove, EnterPhase, MoveFacts, Side, next_step
 from .orders import copy_id_of, is_old_copy
 from .records import found_anywhere, found_on, holds, hostname, marker_of, report_of, with_new_data
-from .targets import Room, Usage, group_of, tasks_of
+from .targets import Room, Usage, group_of, list_companions, tasks_of
 
 ROOM = 100
 """Records that one pass changes."""
@@ -153,9 +146,7 @@ class VolumePlan:
         group = group_of(tx, self._usage, volume)
         tasks = tasks_of(tx, self._usage, [it.name for it in group])
         pending = [task for task in tasks if task.status.state is TaskState.PENDING and volume.name in mounts_of(task)]
-        named = sorted({name for task in pending for name in task.service_labels.get(BESIDE, "").split(",")})
-        later = (records.by_name(tx, name) for name in named)
-        group += [it for it in later if it is not None and it not in group and it.state is not VolumeState.EXTERNAL]
+        group += [it for it in list_companions(tx, volume, pending) if it not in group]
         others = [it for it in group if it.node_id or found_anywhere(tx, it.name)]
         if not pending or any(it.move is not None or not it.node_id for it in others):
             return  # the allocator has yet to give the task its ports, or the group's node is not settled

@@ -13,8 +13,9 @@ from swarm_agent.manager.scheduler.node_set import NodeInfo, NodeSet
 from swarm_agent.manager.scheduler.pins import StoreLedger, owned
 from swarm_agent.manager.scheduler.placement import Search
 from swarm_agent.model.objects import Node, Service, Task
+from swarm_agent.model.service.runs import stack_in
 from swarm_agent.model.states import TaskState
-from swarm_agent.model.volume.volume_labels import mounts_of
+from swarm_agent.model.volume.volume_labels import BESIDE, mounts_of
 from swarm_agent.model.volume.volumes import Volume, VolumeState
 from swarm_agent.store.view import Reader
 
@@ -56,6 +57,14 @@ def group_of(view: Reader, usage: Usage, volume: Volume) -> list[Volume]:
                     group[name] = other
                     todo.append(name)
     return list(group.values())
+
+
+def list_companions(view: Reader, volume: Volume, tasks: Iterable[Task]) -> list[Volume]:
+    """Return the volumes of the same stack that the label BESIDE of these tasks names."""
+    names = {name for task in tasks for name in task.service_labels.get(BESIDE, "").split(",")}
+    named = filter(None, (by_name(view, name) for name in sorted(names)))
+    stack = stack_in(volume.labels)
+    return [it for it in named if stack_in(it.labels) == stack and it.state is not VolumeState.EXTERNAL]
 
 
 class Room:

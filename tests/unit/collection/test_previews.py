@@ -25,7 +25,7 @@ from swarm_client.compose.request import Request
 from swarm_client.compose.translation import translate_project
 from swarm_client.resources.patch import write
 from swarm_client.resources.previews import PATH
-from swarm_client.rules.preview_names import name_stack, read_stack, shorten_branch
+from swarm_client.rules.preview_names import name_stack, read_stack, rename_volume, shorten_branch
 from tests.unit.api.kit import NODE_ID
 
 from .test_history import shop
@@ -298,6 +298,13 @@ async def test_branches_get_valid_and_different_names(shop):
     assert all(re.fullmatch(r"shop-(-[a-z0-9]+)+", it) and read_stack(f"{it}_a.b") == it[:30] for it in stacks)
     assert name_stack("shop", "U\u0308") == name_stack("shop", "Ü")
     assert "https://feature-uber-lo-" in await shop(f"deploy --preview {branches[0]}")
+
+
+@pytest.mark.parametrize("name", ["{}_data", "{}.uploads", "{}-data", "orders", "shop-staging-orders"])
+def test_the_seeds_volume_becomes_the_one_that_the_branch_mounts(name):
+    """A volume's name may contain ${COMPOSE_PROJECT_NAME}."""
+    names = {rename_volume(name.format(stack), "shop-staging", "shop--a") for stack in ("shop-staging", "shop--a")}
+    assert [read_stack(it) for it in names] == ["shop--a"]
 
 
 async def test_the_modules_set_up_deploy_and_remove_with_check_mode(shop, module):

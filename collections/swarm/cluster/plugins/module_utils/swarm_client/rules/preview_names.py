@@ -47,7 +47,7 @@ def read_stack(name: str) -> str:
 
 def rename_volume(name: str, seed: str, stack: str) -> str:
     """Return a preview's name for a volume of the seed, or for a fixed name in the project's files."""
-    if seed and name.startswith((f"{seed}_", f"{seed}.")):
+    if seed and name.startswith(seed) and not name.startswith(stack):  # also ${COMPOSE_PROJECT_NAME}-data
         name = stack + name.removeprefix(seed)
     return name if name.startswith((f"{stack}_", f"{stack}.")) else f"{stack}_{name}"
 

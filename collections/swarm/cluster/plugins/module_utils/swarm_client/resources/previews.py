@@ -98,7 +98,7 @@ def advise_variables(target: PreviewTarget) -> str:
 
 
 def redirect_advice(text: str, target: PreviewTarget) -> str:
-    """Return a message whose commands change the previews' variables. As they are, they would change production's."""
+    """Add the previews' stack to each `swarm env` in a message. Without -p, that command would change production."""
     return text.replace("`swarm env ", f"`swarm -p {names.name_set(target['project'])} env ")
 
 

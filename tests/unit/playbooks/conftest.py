@@ -73,10 +73,11 @@ class Fleet:
 def simulate(folder: Path) -> Fleet:
     """Return an empty fleet, with a copy of the project in which the collection's modules are simulated."""
     project = folder / "project"
-    for name in ("playbooks", "roles", "inventories"):
+    for name in ("playbooks", "roles"):
         shutil.copytree(ROOT / name, project / name, symlinks=True)
-    for name in ("site.yml", "ansible.cfg"):
-        shutil.copy(ROOT / name, project)
+    (project / "inventories").mkdir()  # labs add and remove files in the real folder at any time
+    for name in ("site.yml", "ansible.cfg", "inventories/local.yml"):
+        shutil.copy(ROOT / name, project / name)
     real = ROOT / "collections" / "swarm" / "cluster"
     copy = project / "collections" / "ansible_collections" / "swarm" / "cluster"
     shutil.copytree(real, copy, ignore=shutil.ignore_patterns("modules", "action", "__pycache__"))

@@ -83,11 +83,16 @@ class PushRequest(Object, frozen=True):
 
 async def distribution(context: LocalContext) -> Response:
     """Return the registry's response. If it fails, an image of that name on this host or another manager may stand in
-    (images/origins.py)."""
+    (images/origins.py). With `local`, only such an image counts. Raises NotFound."""
     if digest_in(context.term) or not locations.is_sharing(context.node.manager().store.view()):
         return await context.forward()
     reference = image_reference(context.term)
     own = await find(context.engine, reference)
+    if context.request.flag("local"):
+        copy = own or await _on_managers(context, reference)
+        if not isinstance(copy, ImageInfo):
+            raise NotFound(copy or "no manager has an image of this name")
+        return _stand_in(context, reference, copy, None)
     is_local = own is not None and is_bare(reference) and origin_of(own, reference) is ImageOrigin.BUILT
     answer = await ask_registry(context, LOCAL_TIMEOUT if is_local else REGISTRY_TIMEOUT)
     if answer.status == 200:

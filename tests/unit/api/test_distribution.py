@@ -175,3 +175,13 @@ async def test_an_outage_is_told_for_a_registrys_image(world, name, kind, has_er
     engine.image, engine.answer = copy_of(name, kind), DOWN
     _, body = await door.call("GET", f"/distribution/{name}/json")
     assert ("RegistryError" in body) == has_error
+
+
+@pytest.mark.parametrize(("kind", "digest"), [("built", ID), ("pulled", OLD), ("containerd", ID)])
+async def test_a_question_for_the_local_copy_does_not_reach_the_registry(world, kind, digest):
+    door, engine = world
+    path = f"/distribution/{PRIVATE}/json?local=true"
+    assert (await door.call("GET", path))[0] == 404
+    engine.image = copy_of(PRIVATE, kind)
+    _, body = await door.call("GET", path)
+    assert (body["Descriptor"]["digest"], body["Warnings"], engine.credentials) == (digest, [], [])

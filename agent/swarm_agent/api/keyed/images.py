@@ -48,8 +48,9 @@ def _login(context: KeyedContext) -> dict[str, str]:
 
 
 def _asking(context: KeyedContext, reference: str) -> KeyedContext:
-    """The context of the agent's own question to the registry. It has only the key's login from the request."""
-    request = Request(method="GET", path=f"/distribution/{reference}/json", headers=_login(context))
+    """The context of the agent's own question to the registry. It has only the login and `local` from the request."""
+    query = {"local": "true"} if context.request.flag("local") else {}
+    request = Request(method="GET", path=f"/distribution/{reference}/json", query=query, headers=_login(context))
     return replace(context, request=replace(request, version=context.request.version), term=reference)
 
 

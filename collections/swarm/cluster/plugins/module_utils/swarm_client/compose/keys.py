@@ -297,7 +297,9 @@ SERVICE = Fields(
         profiles=_mark_compose_only(TEXTS),
         provider=_mark_refused(ANYTHING, "the cluster runs only containers; set `image`"),
         pull_policy=_mark_compose_only(
-            TEXT, "`always` and the intervals resolve the tag on each run; `build` always builds"
+            TEXT,
+            "`always` and the intervals resolve the tag on each run; `never` takes a manager's image; "
+            "`build` always builds",
         ),
         pull_refresh_after=_mark_ignored(TEXT, "set `pull_policy: always`"),
         read_only=FLAG,

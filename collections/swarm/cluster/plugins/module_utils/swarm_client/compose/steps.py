@@ -54,6 +54,7 @@ def make_step(
         failure_action=service["deploy"]["update_config"].get("failure_action", ""),
         build=build,
         pull=service.get("pull_policy", "").startswith(("always", "daily", "weekly", "every_", "refresh")),
+        never_pulls=service.get("pull_policy") == "never" and not build and "@" not in params["image"],
         links=read_links(service),
         stays=not is_placed and (tied or bool(plain)),
         tied=tied and not is_placed,

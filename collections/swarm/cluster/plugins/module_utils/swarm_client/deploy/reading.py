@@ -229,6 +229,10 @@ def _resolve_image(services: Services, desired: Desired, short: str, state: Stat
     # An image that is loaded again may get another id, so the service must not stay pinned to the lost one.
     has_lost_pin = short in state.imageless and "@" in old
     resolve = "always" if step["pull"] or has_lost_pin else options.resolve_image
-    services.pin(pin, current, declared, resolve, given["placement"]["platforms"])
+    copy = None
+    if step.get("never_pulls") and resolve != "never":
+        copy = services.find_local_image(image_name(declared))
+        resolve = "always" if copy else "changed"
+    services.pin(pin, current, declared, resolve, given["placement"]["platforms"], copy)
     services.log_in(pin, current)
     return Image(read(pin.wanted, IMAGE), read(pin.wanted, PLATFORMS), pin.wanted["Labels"].get(LOGIN_LABEL, ""))

@@ -211,10 +211,25 @@ class Services:
         self.warnings.extend(answer.get("Warnings") or [])
         return answer
 
-    def pin(self, change, current, declared, resolve, platforms=None):
+    def find_local_image(self, name: str) -> Json | None:
+        """Return an answer like that of `look_up` for a manager's image. Without one, warn and return None."""
+        try:
+            answer: Json = self.client_for(name).get(f"/distribution/{name}/json", local="true")
+        except (ApiError, Unreachable) as error:
+            reason = error.reason.rstrip(".")
+        else:
+            if answer.get("StandIn"):
+                return answer
+            reason = "the manager has an older release, image sharing is off, or the access key may not use the image"
+        warning = f"cannot take {name} from a manager for `pull_policy: never`: {reason}"
+        self.warnings += [] if warning in self.warnings else [warning]
+        return None
+
+    def pin(self, change, current, declared, resolve, platforms=None, copy=None):
         """Pin the image to its current digest, as the docker CLI does, so that all hosts run the same build. `resolve`
         is one of RESOLVE. `current` is the spec before the change, or None. A digest in `declared` is kept. The
-        service gets the image's platforms, unless the user chose `platforms`."""
+        service gets the image's platforms, unless the user chose `platforms`. With `copy`, from `find_local_image`, no
+        registry is asked what the name means."""
         image = read(change.wanted, IMAGE) or ""
         name, _at, digest = image.partition("@")
         name = image_name(name)
@@ -225,7 +240,7 @@ class Services:
             answer = self.look_up(declared, "Hosts may be unable to pull it.")
         else:
             otherwise = "The service keeps its present build." if digest else "Hosts may run different builds, or none."
-            answer = self.look_up(name, otherwise)
+            answer = copy or self.look_up(name, otherwise)
             found = read(answer, "Descriptor.digest")
             if found in (None, digest):
                 return

@@ -11,8 +11,10 @@ from ..resources.service_values import image_name
 from .variables import substitute_variables
 
 _DEFAULT = re.compile(r"""(\w+)=("[^"]*"|'[^']*'|\S*)""")
-_SOURCE = re.compile(r"(?i)(?:[-=]|, ?)from=([^\s,]+)")
+_SOURCE = re.compile(r"""(?i)(?:[-=]|, ?)["']?from=([^\s,]+)""")
 _TRIMMED = re.compile(r"\$\{(\w+)(##?|%%?)([^}]*)\}")
+_REPLACED = re.compile(r"\$\{(\w+)(//?)([^/}]+)/([^}]*)\}")
+_SPLIT_WORD = re.compile(r"(?m)^(?![ \t]*#)(.*\S)\\\r?\n(?=[^\s#])")
 _DOCKER_HUB = re.compile(r"((index\.)?docker\.io/)?(library/)?")
 
 
@@ -52,7 +54,7 @@ def list_base_images(dockerfile: str, arguments: Sequence[str]) -> tuple[str, ..
     given, contexts = _read_pairs(arguments, "--build-arg="), _read_pairs(arguments, "--build-context=")
     values, copied, stages, has_begun = dict(given), [], set[str](), False
     starts = [source.partition("docker-image://")[2] for source in contexts.values()]
-    for _number, verb, text in list_instructions(split_lines(dockerfile)):
+    for _number, verb, text in list_instructions(split_lines(_SPLIT_WORD.sub(r"\1", dockerfile))):
         if verb == "ARG":
             for name, default in _DEFAULT.findall(text):
                 if name not in (values if has_begun else given):  # FROM sees only those before the first stage
@@ -72,6 +74,7 @@ def list_base_images(dockerfile: str, arguments: Sequence[str]) -> tuple[str, ..
 
 def _expand_word(word: str, values: Mapping[str, str]) -> str:
     plain = _TRIMMED.sub(lambda found: _trim_value(values.get(found[1], ""), found[2], found[3]), word)
+    plain = _REPLACED.sub(lambda found: _replace_in_value(values.get(found[1], ""), *found.groups()[1:]), plain)
     try:
         return substitute_variables(plain.replace('"', "").strip("'"), values, lambda _name: None)
     except ValueError:  # the build reports it
@@ -86,6 +89,12 @@ def _trim_value(value: str, operator: str, pattern: str) -> str:
     else:
         rests = [head for head, tail in parts if fnmatchcase(tail, pattern)]
     return (min if operator[1:] else max)(rests, key=len, default=value)
+
+
+def _replace_in_value(value: str, operator: str, pattern: str, replacement: str) -> str:
+    """Replace the first match (/) or all matches (//) of a pattern with * and ?."""
+    expression = re.escape(pattern).replace(r"\*", ".*").replace(r"\?", ".")
+    return re.sub(expression, lambda _found: replacement, value, count=0 if operator == "//" else 1)
 
 
 def _read_pairs(arguments: Sequence[str], option: str) -> dict[str, str]:

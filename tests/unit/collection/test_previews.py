@@ -240,6 +240,11 @@ async def test_a_service_names_the_volumes_that_a_later_one_mounts_with_its_own(
     assert "no changes" in await shop("deploy --preview x --dry-run")
 
 
+def test_a_volumes_key_may_contain_the_seeds_name():
+    assert rename_volume("shop_shop_data", "shop", "shop--a") == "shop--a_shop_data"
+    assert rename_volume("up_shop", "shop", "shop--a") == rename_volume("up_shop--a", "shop", "shop--a")
+
+
 async def test_a_lower_memory_limit_keeps_the_way_back(shop, ci):
     await ci("deploy --preview a")
     await shop("preview set shop --memory 256M")
@@ -300,7 +305,9 @@ async def test_branches_get_valid_and_different_names(shop):
     assert "https://feature-uber-lo-" in await shop(f"deploy --preview {branches[0]}")
 
 
-@pytest.mark.parametrize("name", ["{}_data", "{}.uploads", "{}-data", "orders", "shop-staging-orders"])
+@pytest.mark.parametrize(
+    "name", ["{}_data", "{}.uploads", "{}-data", "up_{}", "a-{}-b", "orders", "shop-staging-orders"]
+)
 def test_the_seeds_volume_becomes_the_one_that_the_branch_mounts(name):
     """A volume's name may contain ${COMPOSE_PROJECT_NAME}."""
     names = {rename_volume(name.format(stack), "shop-staging", "shop--a") for stack in ("shop-staging", "shop--a")}

@@ -47,8 +47,8 @@ def read_stack(name: str) -> str:
 
 def rename_volume(name: str, seed: str, stack: str) -> str:
     """Return a preview's name for a volume of the seed, or for a fixed name in the project's files."""
-    if seed and name.startswith(seed) and not name.startswith(stack):  # also ${COMPOSE_PROJECT_NAME}-data
-        name = stack + name.removeprefix(seed)
+    if seed and stack not in name:  # a fixed name may have ${COMPOSE_PROJECT_NAME} at any place
+        name = name.replace(seed, stack, 1)
     return name if name.startswith((f"{stack}_", f"{stack}.")) else f"{stack}_{name}"
 
 

@@ -18,6 +18,7 @@ _LOST = ("unavailable", "missing")
 def check_new_volumes(state: State, plan: Plan, at: Locate, is_stack_file: bool = False) -> Iterator[Finding]:
     """Yield the services whose new tasks would wait for a volume until a user acts, each with the reason."""
     owned = {volume["Name"]: volume for volume in state.volumes if volume["Hostname"] and volume["State"] != "moving"}
+    homes: dict[str, Json] = {}  # by name, the volume that an earlier service's advice brings it to
     for change in plan.services.values():
         is_stopping = stops_a_task(change, state, plan)
         if is_stack_file and not is_stopping:  # Docker accepts a service whose tasks cannot start
@@ -27,7 +28,12 @@ def check_new_volumes(state: State, plan: Plan, at: Locate, is_stack_file: bool 
             volumes = [owned[name] for name in _list_volume_names(change.spec, slot) if name in owned]
             new = [volume for volume in volumes if volume["Name"] not in before]
             lost = [volume["Problem"] for volume in new if is_stopping and volume["State"] in _LOST]
-            if problem := next(iter(lost), "") or (new and _advise_moves(volumes, new)):
+            problem = next(iter(lost), "")
+            if not problem and new and len({volume["Hostname"] for volume in volumes}) > 1:
+                home = _choose_home(volumes, new, homes)
+                homes.update((volume["Name"], home) for volume in volumes)
+                problem = _advise_moves(volumes, home)
+            if problem:
                 yield Finding(NO_DATA, change.short, at(change.short, "Mounts", f"{problem}. No service was changed."))
 
 
@@ -42,12 +48,16 @@ def stops_a_task(change: DeclareService, state: State, plan: Plan) -> bool:
     return any(task["ServiceID"] in ending for task in list_running_tasks(state))
 
 
-def _advise_moves(volumes: list[Json], new: list[Json]) -> str:
-    """Return how to move the volumes to one host, or "" if they are on one. The service's current volumes stay."""
-    home = next((volume for volume in volumes if volume not in new), volumes[0])
+def _choose_home(volumes: list[Json], new: list[Json], homes: dict[str, Json]) -> Json:
+    """Return the volume that the others should join: that of earlier advice, or one that the service has already."""
+    advised = [homes[volume["Name"]] for volume in volumes if volume["Name"] in homes]
+    current = [volume for volume in volumes if volume not in new]
+    return (advised or current or volumes)[0]
+
+
+def _advise_moves(volumes: list[Json], home: Json) -> str:
+    """Return how to move the volumes to the host of `home`."""
     far = {volume["Name"]: volume["Hostname"] for volume in volumes if volume["Hostname"] != home["Hostname"]}
-    if not far:
-        return ""
     places = ", ".join(f"volume {name} is on {host}" for name, host in far.items())
     moves = " and ".join(f"`swarm volume move {name} {home['Hostname']}`" for name in far)
     return (

@@ -161,9 +161,11 @@ def _plan_storage(desired: Desired, state: State, untouched: set[str], plan: Pla
     staying = untouched.union(map(desired.to_full_name, (*desired.inactive, *plan.unread)))
     mounted = {name for user in users for name in user.names}
     warnings += kept_folders.warn_of_unused_volumes(desired.name, state.volumes, mounted, keeping.values(), staying)
-    decision = storage.decide_storage(users, owners).select_services(desired.services)
+    whole_decision = storage.decide_storage(users, owners)
+    decision = whole_decision.select_services(desired.services)
     plan.findings += [*warnings, *decision.warnings]
-    managed = [user for user in users if decision.manages_volumes(user) and user.name in desired.services]
+    all_managed = [user for user in users if whole_decision.manages_volumes(user)]
+    managed = [user for user in all_managed if user.name in desired.services]
     specs = {short: spec for short in desired.services if (spec := state.find_spec(short))}
     plan.adoptions = storage.plan_adoptions(managed, specs, owners or {})
     plan.volumes = {name for user in managed for name in user.names}
@@ -174,7 +176,7 @@ def _plan_storage(desired: Desired, state: State, untouched: set[str], plan: Pla
     }
     for short, label in decision.labels.items():
         found[short]["labels"] = {**found[short]["labels"], volumes.LABEL: label}
-    companions = storage.list_companions(managed, owners or {}) if state.level >= storage.BESIDE_LEVEL else {}
+    companions = storage.list_companions(all_managed, owners or {}) if state.level >= storage.BESIDE_LEVEL else {}
     for short, params in found.items():
         present = read(specs.get(short), "Labels") or {}  # it stays, or the next deployment would change the service
         if beside := companions.get(short) or present.get(storage.BESIDE):

@@ -219,3 +219,12 @@ async def test_the_plan_names_a_host_name_that_loses_its_last_route(shop):
     await shop.deploy(1, labels=ROUTE)
     assert "no longer served" not in await shop.deploy(1, {"www": {"image": "web:1", "labels": ROUTE}})
     assert "https://shop.test is no longer served" in await shop.deploy(1)
+
+
+async def test_a_return_that_the_cluster_undoes_is_not_called_rolled_back(shop, faults, monkeypatch):
+    await shop.deploy(1)
+    faults["web", "web:1"] = faults["web", "web:2"] = FAILED
+    monkeypatch.setattr("swarm_client.deploy.progress.is_rolled_back", bool)
+    shop.write(2)
+    told = await shop("deploy", code=1)
+    assert "to the old version" not in told and "the failed release's version again: shop_web" in told

@@ -194,10 +194,14 @@ class Deployment:
         if back.plan.changes:
             tell(f"Rolling back the release: {error.cause.splitlines()[0]}")
         applier = Applier(self._access, self._services, lock, self._options, [])
+        rollout = Rollout(self._client, back.state, back.plan, applier, self._options)
         try:
-            Rollout(self._client, back.state, back.plan, applier, self._options).run(frontend.show_progress, tell)
+            rollout.run(frontend.show_progress, tell)
         except ClientError as second:
-            return False, [error.cause, f"the rollback of the release has failed too: {second}", REPAIR]
+            # A rollout's own list of versions would call the failed release "old".
+            cause = second.cause if isinstance(second, RolloutError) else second
+            undone = back.describe_undone(rollout.services)
+            return False, [error.cause, f"the rollback of the release has failed too: {cause}", *undone, REPAIR]
         outcome.warnings += [str(it) for it in back.plan.findings if it.kind is not NOT_APPLIED]
         for short, status in outcome.statuses.items():
             if short in back.returned and status.state != FAILED:

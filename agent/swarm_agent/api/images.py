@@ -69,6 +69,7 @@ class HostImage(Object, frozen=True):
     volumes: list[str] | None = None  # the folders that it declares with VOLUME; only in an answer about one image
     spare: bool = False  # the host is up and keeps a spare copy of it; likewise
     postgres: list[str] | None = None  # those of its variables that describe a PostgreSQL server; likewise
+    created: str = ""  # the time of its build; likewise
 
 
 class PushRequest(Object, frozen=True):
@@ -239,7 +240,8 @@ async def _one(reference: str, engine: EngineHttp) -> list[HostImage]:
     volumes = sorted(info.config.volumes or ()) if info.config is not None else []
     variables = info.config.env if info.config is not None else None
     postgres = [entry for entry in variables or () if _POSTGRES.match(entry)]
-    return [HostImage(tags=info.repo_tags or [], id=info.id, size=info.size, volumes=volumes, postgres=postgres)]
+    tags, created = info.repo_tags or [], str(info.created)
+    return [HostImage(tags=tags, id=info.id, size=info.size, volumes=volumes, postgres=postgres, created=created)]
 
 
 async def _all(engine: EngineHttp) -> list[HostImage]:

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from swarm_client.deploy.rollout import fetching
+from swarm_client.deploy.checks import local_images
 from swarm_client.transport.connection import Connection
 
 from .test_history import shop  # noqa: F401
@@ -13,6 +13,10 @@ from .test_registry_logins import IMAGE, build
 
 ABSENT = 404, {"message": "not found"}
 STRANGERS = 200, build("f")
+COPIES = {
+    "a": [{"ID": "a", "Created": "2026-01-01T12:00:00.123456789+02:00"}],
+    "b": [{"Error": "the host is down"}, {"ID": "b", "Created": "2026-01-01T11:00:00Z"}],
+}
 
 
 def loaded(digit):
@@ -31,7 +35,7 @@ def answers(monkeypatch):
         return status, json.dumps(body).encode()
 
     monkeypatch.setattr(Connection, "exchange", answer)
-    monkeypatch.setattr(fetching, "is_on_a_host", lambda _client, image: not image.endswith("f" * 64))
+    monkeypatch.setattr(local_images, "list_image_hosts", lambda _client, image: COPIES.get(image[-1], []))
     return answers
 
 
@@ -62,3 +66,18 @@ async def test_an_image_that_no_other_can_replace_deploys(shop, answers, image, 
     answers.local, answers.registry = ABSENT, registry
     await shop.deploy(1, image=image, pull_policy="never")
     assert image_of(shop) == image
+
+
+async def test_another_managers_older_image_needs_consent(shop, answers):  # noqa: F811
+    answers.local = loaded("b")
+    await shop.deploy(1, image=IMAGE, pull_policy="Never")
+    answers.local = loaded("a")
+    assert "--allow older-image:web" in await shop("deploy", code=1)
+    await shop("deploy --allow older-image:web")
+    assert image_of(shop).endswith("a" * 64)
+
+
+@pytest.mark.parametrize(("policy", "code"), [("nevr", 1), ("if_not_present", 0), ("every_1d12h", 0), ("", 0)])
+async def test_only_a_known_policy_deploys(shop, answers, policy, code):  # noqa: F811
+    shop.write(1, image=IMAGE, pull_policy=policy)
+    assert ("pull_policy" in await shop("deploy", code=code)) == bool(code)

@@ -297,7 +297,7 @@ SERVICE = Fields(
         profiles=_mark_compose_only(TEXTS),
         provider=_mark_refused(ANYTHING, "the cluster runs only containers; set `image`"),
         pull_policy=_mark_compose_only(
-            TEXT,
+            Scalar(scalars.parse_pull_policy),
             "`always` and the intervals resolve the tag on each run; `never` takes a manager's image; "
             "`build` always builds",
         ),

@@ -105,3 +105,11 @@ def make_choice_parser(*words: str) -> Callable[[Node], str | None]:
         return word or None
 
     return parse_choice
+
+
+def parse_pull_policy(node: Node) -> str | None:
+    """Accept one of Compose's words, or an interval such as every_12h."""
+    if read_text(node).startswith("every_"):
+        return read_text(node)
+    words = "always", "never", "missing", "if_not_present", "build", "daily", "weekly", "refresh"
+    return make_choice_parser(*words)(node)

@@ -22,6 +22,7 @@ from .checks import (
     emptied,
     former_name,
     hosts_in_use,
+    local_images,
     machine,
     neighbours,
     ownership,
@@ -36,13 +37,7 @@ from .image import lost, platforms
 from .plan import selection
 from .plan.objects import EXTERNAL
 from .plan.planning import check_label_levels
-from .rollout.fetching import (
-    NewImages,
-    find_failed_pulls,
-    find_forbidden_images,
-    find_unwanted_pulls,
-    review_taken_images,
-)
+from .rollout.fetching import NewImages, find_failed_pulls, find_forbidden_images, review_taken_images
 from .state import State
 
 
@@ -123,8 +118,8 @@ def _run_cluster_checks(review: Review) -> Iterator[Finding]:
         new_volumes.check_new_volumes(state, plan, desired.prefix_place, desired.stack_file),
         platforms.review_platforms(desired, state, review.options, plan),
         lost.check_lost_images(review.services, desired, state, plan),
-        find_unwanted_pulls(review.services, desired, state, plan),
         NewImages(review.services, desired, state, plan).check(),
+        local_images.check_local_images(review.services, desired, state, plan),  # last, because consent may pass it
     ):
         found = list(check)
         for finding in found:

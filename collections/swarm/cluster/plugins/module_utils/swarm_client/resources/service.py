@@ -220,7 +220,9 @@ class Services:
         else:
             if answer.get("StandIn"):
                 return answer
-            reason = "the manager has an older release, image sharing is off, or the access key may not use the image"
+            reason = (
+                "an access key needs the grant `image=REPOSITORY`, and the cluster needs release 0.9 and image sharing"
+            )
         warning = f"cannot take {name} from a manager for `pull_policy: never`: {reason}"
         self.warnings += [] if warning in self.warnings else [warning]
         return None

@@ -16,7 +16,6 @@ from ...resources.service import IMAGE, PLATFORMS, Services, platforms_of
 from ...resources.service_values import image_name
 from ...rules.findings import Finding
 from ...rules.grants import ACCESS
-from ...rules.remedies import Action
 from ..changes import NO_IMAGE, UNCERTAIN_IMAGE, BackUp, DeclareService, Plan, Remove
 from ..data.new_volumes import stops_a_task
 from ..desired import Desired, Options
@@ -148,20 +147,6 @@ def find_forbidden_images(services: Services, desired: Desired, state: State, op
             except ApiError as error:
                 if error.status == 403 and error.kind:
                     yield Finding(ACCESS, error.grant, desired.prefix_place(short, "Image", error.reason))
-
-
-def find_unwanted_pulls(services: Services, desired: Desired, state: State, plan: Plan) -> Iterator[Finding]:
-    """Yield a refusal for each service with `pull_policy: never` that would get a registry's image."""
-    for short, step in desired.steps.items():
-        if not step.get("never_pulls") or short not in plan.services:
-            continue
-        image = state.images[short].reference
-        has_new_pin = "@" in image and image != read(state.find_spec(short), IMAGE)
-        if has_new_pin and not is_on_a_host(services.client_for(image), image):
-            name = image_name(image)
-            fact = f"{name} would come from its registry, which `pull_policy: never` forbids"
-            remedy = f"Load the image with {Action.LOAD_IMAGE(name)}, or remove `pull_policy`."
-            yield Finding(NO_IMAGE, image, desired.prefix_place(short, "Image", fact), remedy)
 
 
 def find_failed_pulls(services: Services, desired: Desired, state: State, options: Options) -> Iterator[Finding]:

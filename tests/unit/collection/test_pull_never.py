@@ -16,6 +16,7 @@ STRANGERS = 200, build("f")
 COPIES = {
     "a": [{"ID": "a", "Created": "2026-01-01T12:00:00.123456789+02:00"}],
     "b": [{"Error": "the host is down"}, {"ID": "b", "Created": "2026-01-01T11:00:00Z"}],
+    "f": [{"ID": "f"}],
 }
 
 
@@ -25,7 +26,7 @@ def loaded(digit):
 
 @pytest.fixture
 def answers(monkeypatch):
-    """What the managers and the registry have under each name. No host has the registry's image."""
+    """What the managers and the registry have under each name. A host has the registry's image, but without its tag."""
     answers, exchange = SimpleNamespace(local=loaded("a"), registry=STRANGERS), Connection.exchange
 
     def answer(self, method, target, *rest):
@@ -34,8 +35,11 @@ def answers(monkeypatch):
         status, body = answers.local if "local=" in target else answers.registry
         return status, json.dumps(body).encode()
 
+    def list_copies(_client, image):
+        return COPIES[image[-1]] if "@" in image else COPIES["a"] + COPIES["b"]
+
     monkeypatch.setattr(Connection, "exchange", answer)
-    monkeypatch.setattr(local_images, "list_image_hosts", lambda _client, image: COPIES.get(image[-1], []))
+    monkeypatch.setattr(local_images, "list_image_hosts", list_copies)
     return answers
 
 

@@ -34,7 +34,8 @@ def check_local_images(services: Services, desired: Desired, state: State, plan:
             continue
         name, client = image_name(image), services.client_for(image)
         copies = list_image_hosts(client, image)
-        if not any(copy.get("ID") for copy in copies):
+        local_ids = _collect_local_ids(list_image_hosts(client, name), state.manager)
+        if not any(copy.get("ID") in local_ids for copy in copies):
             fact = f"{name} would come from its registry, which `pull_policy: never` forbids"
             remedy = f"Load the image with {Action.LOAD_IMAGE(name)}, or remove `pull_policy`."
             yield Finding(NO_IMAGE, image, desired.prefix_place(short, "Image", fact), remedy)
@@ -44,6 +45,13 @@ def check_local_images(services: Services, desired: Desired, state: State, plan:
                 fact = f"the manager's image {name} was built before the one that runs"
                 remedy = f"Load the newer image with {Action.LOAD_IMAGE(name)}."
                 yield Finding(OLDER_IMAGE, short, desired.prefix_place(short, "Image", fact), remedy)
+
+
+def _collect_local_ids(copies: list[Json], manager: str) -> set[str]:
+    """Return the id that a name has on this manager, or else its ids on the other hosts."""
+    present = [copy for copy in copies if copy.get("ID")]
+    own = [copy for copy in present if copy.get("NodeID") == manager]
+    return {copy["ID"] for copy in own or present}
 
 
 def _read_build_time(copies: list[Json]) -> datetime | None:

@@ -221,10 +221,20 @@ async def test_the_plan_names_a_host_name_that_loses_its_last_route(shop):
     assert "https://shop.test is no longer served" in await shop.deploy(1)
 
 
-async def test_a_return_that_the_cluster_undoes_is_not_called_rolled_back(shop, faults, monkeypatch):
+@pytest.mark.parametrize("is_undone", [False, True])
+async def test_a_failed_return_names_the_services_with_the_new_version(shop, faults, monkeypatch, is_undone):
     await shop.deploy(1)
     faults["web", "web:1"] = faults["web", "web:2"] = FAILED
-    monkeypatch.setattr("swarm_client.deploy.progress.is_rolled_back", bool)
+    compute_status = Watch.compute_status
+
+    def roll_back(watch, service, *rest):  # as the cluster does when the old version fails
+        service["UpdateStatus"] = {"State": "rollback_paused"}
+        if is_undone and service["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"] == "web:1":
+            service["Spec"] = service["PreviousSpec"]
+        return compute_status(watch, service, *rest)
+
+    monkeypatch.setattr(Watch, "compute_status", roll_back)
     shop.write(2)
     told = await shop("deploy", code=1)
-    assert "to the old version" not in told and "the failed release's version again: shop_web" in told
+    assert "to the old version" not in told
+    assert ("failed release's version" in told) == is_undone

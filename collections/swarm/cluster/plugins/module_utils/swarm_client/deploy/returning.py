@@ -46,12 +46,6 @@ class Return:
     returned: list[str]
     report: list[str]
 
-    def describe_undone(self, services: dict[str, Json]) -> list[str]:
-        """Name the services whose old version has failed, so that the cluster has undone their return."""
-        changes = self.plan.services.values()
-        names = [it.name for it in changes if progress.is_rolled_back(services.get(it.short, {}))]
-        return [f"on the failed release's version again: {', '.join(names)}"] if names else []
-
 
 def prepare_rollback(
     client: Client, state: State, kept: dict[str, Json], uses_key: bool, spared: Collection[str] = ()

@@ -200,7 +200,8 @@ class Deployment:
         except ClientError as second:
             # A rollout's own list of versions would call the failed release "old".
             cause = second.cause if isinstance(second, RolloutError) else second
-            undone = back.describe_undone(rollout.services)
+            names = ", ".join(failed.list_with_own_version(rollout.services))
+            undone = [f"on the failed release's version: {names}"] if names else []
             return False, [error.cause, f"the rollback of the release has failed too: {cause}", *undone, REPAIR]
         outcome.warnings += [str(it) for it in back.plan.findings if it.kind is not NOT_APPLIED]
         for short, status in outcome.statuses.items():

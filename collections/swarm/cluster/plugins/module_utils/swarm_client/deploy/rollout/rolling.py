@@ -165,6 +165,11 @@ class Rollout:
             withdrawn = [describe_withdrawal(self._due[short], it) for short, it in withdrawals.items()]
             raise RolloutError("\n".join([str(error), *withdrawn]), self._describe_versions(withdrawals)) from None
 
+    def list_with_own_version(self, services: dict[str, Json]) -> list[str]:
+        """Return the names of those among `services` that have the task template which this run gave them."""
+        applied = (short for short in self._due if short in self._templates and short in services)
+        return [self._due[it].name for it in applied if services[it]["Spec"]["TaskTemplate"] == self._templates[it]]
+
     def _judge_site(self) -> dict[str, Status]:
         """Return the line of the site check. It runs once all servers have the new version, during their watch."""
         last = [short for short, it in self._due.items() if progress.CRON_LABEL in labels_of(it.spec)]

@@ -15,7 +15,7 @@ ABSENT = 404, {"message": "not found"}
 STRANGERS = 200, build("f")
 COPIES = {
     "a": [{"ID": "a", "Created": "2026-01-01T12:00:00.123456789+02:00"}],
-    "b": [{"Error": "the host is down"}, {"ID": "b", "Created": "2026-01-01T11:00:00Z"}],
+    "b": [{"Error": "the host is down"}, {"ID": "b", "Hostname": "host2", "Created": "2026-01-01T11:00:00Z"}],
     "f": [{"ID": "f"}],
 }
 
@@ -85,3 +85,10 @@ async def test_another_managers_older_image_needs_consent(shop, answers):  # noq
 async def test_only_a_known_policy_deploys(shop, answers, policy, code):  # noqa: F811
     shop.write(1, image=IMAGE, pull_policy=policy)
     assert ("pull_policy" in await shop("deploy", code=code)) == bool(code)
+
+
+async def test_a_newer_image_on_another_host_is_named_also_without_changes(shop, answers):  # noqa: F811
+    await shop.deploy(1, image=IMAGE, pull_policy="never")
+    assert "host2 has a newer image" in await shop("deploy")
+    answers.local = loaded("b")
+    assert "newer image" not in await shop("deploy")

@@ -119,7 +119,7 @@ def _run_cluster_checks(review: Review) -> Iterator[Finding]:
         platforms.review_platforms(desired, state, review.options, plan),
         lost.check_lost_images(review.services, desired, state, plan),
         NewImages(review.services, desired, state, plan).check(),
-        local_images.check_local_images(review.services, desired, state, plan),  # last, because consent may pass it
+        local_images.check_local_images(review.services, desired, state),  # last, because consent may pass it
     ):
         found = list(check)
         for finding in found:

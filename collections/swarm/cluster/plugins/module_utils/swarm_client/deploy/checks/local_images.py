@@ -1,4 +1,4 @@
-"""Checks the new images of services with `pull_policy: never`.
+"""Checks the images of services with `pull_policy: never`.
 
 Each manager has its own tags. After a failover, a name may mean an image that was loaded there long ago.
 """
@@ -6,6 +6,7 @@ Each manager has its own tags. After a failover, a name may mean an image that w
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import replace
 from datetime import datetime
 
 from ...api.answers import Json
@@ -15,7 +16,7 @@ from ...resources.service import IMAGE, Services
 from ...resources.service_values import image_name
 from ...rules.findings import Finding, Kind, Severity
 from ...rules.remedies import Action
-from ..changes import NO_IMAGE, Plan
+from ..changes import NO_IMAGE, UNCERTAIN_IMAGE
 from ..desired import Desired
 from ..state import State
 
@@ -24,27 +25,29 @@ OLDER_IMAGE = Kind(
 )
 
 
-def check_local_images(services: Services, desired: Desired, state: State, plan: Plan) -> Iterator[Finding]:
+def check_local_images(services: Services, desired: Desired, state: State) -> Iterator[Finding]:
     """Yield the services that would get a registry's image, or an older build of the same name."""
     for short, step in desired.steps.items():
-        if not step.get("never_pulls") or short not in plan.services:
-            continue
-        image, running = state.images[short].reference, read(state.find_spec(short), IMAGE) or ""
-        if "@" not in image or image == running:
-            continue
-        name, client = image_name(image), services.client_for(image)
-        copies = list_image_hosts(client, image)
-        local_ids = _collect_local_ids(list_image_hosts(client, name), state.manager)
-        if not any(copy.get("ID") in local_ids for copy in copies):
-            fact = f"{name} would come from its registry, which `pull_policy: never` forbids"
-            remedy = f"Load the image with {Action.LOAD_IMAGE(name)}, or remove `pull_policy`."
-            yield Finding(NO_IMAGE, image, desired.prefix_place(short, "Image", fact), remedy)
-        elif running and image_name(running) == name:
-            built, running_built = _read_build_time(copies), _read_build_time(list_image_hosts(client, running))
-            if built and running_built and built < running_built:
-                fact = f"the manager's image {name} was built before the one that runs"
-                remedy = f"Load the newer image with {Action.LOAD_IMAGE(name)}."
-                yield Finding(OLDER_IMAGE, short, desired.prefix_place(short, "Image", fact), remedy)
+        if step.get("never_pulls") and "@" in state.images[short].reference:
+            for finding in _check_image(services, state, short):
+                yield replace(finding, fact=desired.prefix_place(short, "Image", finding.fact))
+
+
+def _check_image(services: Services, state: State, short: str) -> Iterator[Finding]:
+    image, running = state.images[short].reference, read(state.find_spec(short), IMAGE) or ""
+    name, client = image_name(image), services.client_for(image)
+    copies, namesakes = list_image_hosts(client, image), list_image_hosts(client, name)
+    local_ids = _collect_local_ids(namesakes, state.manager)
+    load = f"Load the image that you want with {Action.LOAD_IMAGE(name)}"
+    is_new = image != running
+    if is_new and not any(copy.get("ID") in local_ids for copy in copies):
+        fact = f"{name} would come from its registry, which `pull_policy: never` forbids"
+        yield Finding(NO_IMAGE, image, fact, f"{load}, or remove `pull_policy`.")
+    elif is_new and running.startswith(f"{name}@") and _find_newer(list_image_hosts(client, running), copies):
+        yield Finding(OLDER_IMAGE, short, f"the manager's image {name} was built before the one that runs", f"{load}.")
+    elif newer := _find_newer(namesakes, copies):
+        fact = f"{newer['Hostname']} has a newer image {name}, which this deployment does not use"
+        yield Finding(UNCERTAIN_IMAGE, name, fact, f"{load}.")
 
 
 def _collect_local_ids(copies: list[Json], manager: str) -> set[str]:
@@ -54,5 +57,8 @@ def _collect_local_ids(copies: list[Json], manager: str) -> set[str]:
     return {copy["ID"] for copy in own or present}
 
 
-def _read_build_time(copies: list[Json]) -> datetime | None:
-    return next((datetime.fromisoformat(copy["Created"]) for copy in copies if copy.get("Created")), None)
+def _find_newer(candidates: list[Json], copies: list[Json]) -> Json | None:
+    """Return a candidate that was built after the image of `copies`. An older agent reports no times."""
+    built = next((datetime.fromisoformat(copy["Created"]) for copy in copies if copy.get("Created")), None)
+    dated = (it for it in candidates if it.get("Created"))
+    return next((it for it in dated if built and datetime.fromisoformat(it["Created"]) > built), None)

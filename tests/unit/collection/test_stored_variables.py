@@ -346,6 +346,12 @@ async def test_no_build_warns_of_the_arguments_that_only_the_cluster_has(shop, m
     assert built["args"] == {"FLAVOR": "prod", "URL": "https://a/", "SAME": "1", "FIXED": "1"}
 
 
+async def test_a_service_deploys_alone_beside_a_build_with_stored_arguments(shop):
+    write(shop, web={"build": {"dockerfile_inline": "FROM base", "args": ["FLAVOR"]}}, db={"image": "db:1"})
+    await shop("env set FLAVOR=prod")
+    assert "shop_web" not in await shop("deploy db")
+
+
 async def test_config_gives_compose_no_null_in_a_port_or_mount(shop):
     write(shop, web={"ports": ["80", "81:80"], "volumes": ["/data"]})
     assert "null" not in await shop("config --stored")

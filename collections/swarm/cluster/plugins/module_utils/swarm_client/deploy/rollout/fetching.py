@@ -129,7 +129,8 @@ def review_taken_images(desired: Desired, plan: Plan) -> None:
             if taken["newer"]:
                 text = f"the image {subject} is older than {taken['newer']}, so it may lack changes"
                 plan.warn(UNCERTAIN_IMAGE, recipe["tags"][0], text)
-    for short, names in desired.variables.get("stored_arguments", {}).items():
+    for short in desired.services:
+        names = desired.variables.get("stored_arguments", {}).get(short)
         if names and "taken" in desired.builds[desired.steps[short]["build"] or ""]:
             text = (
                 f"the image of {short} may lack {', '.join(names)}: Docker does not read build arguments from the "

@@ -54,7 +54,9 @@ class EngineNetworks(EngineHttp):
         try:
             containers = (await self.get(dict[str, Any], path, timeout=TIMEOUT)).get("Containers") or {}
             if containers and not force:
-                raise EngineRefusal(403, f"cannot remove network {network.name}: {len(containers)} containers use it")
+                user = next(it.get("Name", key) for key, it in containers.items())
+                remedy = f"if it is not a task, run `docker network disconnect {network.name} {user}` on this host"
+                raise EngineRefusal(403, f"cannot remove network {network.name}: container {user} uses it; {remedy}")
             for container in containers:
                 body = {"Container": container, "Force": True}
                 await self.ask("POST", f"{path}/disconnect", body=body, timeout=TIMEOUT)

@@ -56,9 +56,9 @@ async def test_a_network_is_recreated_for_another_subnet_but_not_for_another_mtu
 
 async def test_a_network_with_containers_is_removed_only_by_force(bridges, networks):
     await bridges.create({"n1": BACK}, look=True)
-    networks["made"]["Containers"] = {"c": {}}
+    networks["made"]["Containers"] = {"c": {"Name": "debug"}}
     [failure] = await bridges.change(bridges.unwanted({}), {}, force=False)
-    assert failure == "engine network back: cannot remove network back: 1 containers use it"
+    assert "cannot remove network back" in failure and "`docker network disconnect back debug`" in failure
     assert await bridges.change(bridges.unwanted({}), {}, force=True) == []
     assert list(networks) == ["host"]
 

@@ -27,6 +27,7 @@ from .privileges import is_root
 ALLOWABLE = ("capability", "config", "secret", "service", "sysctl", "ulimit")
 """The privileges that a set-up can give. The others lead to a host, or to another stack's data or traffic."""
 
+_REPLACE_IT = "replace that in a second compose file, such as compose.preview.yaml"
 _MOST = {
     Service: limits.PREVIEW_SERVICES,
     Network: limits.PREVIEW_NETWORKS,
@@ -121,8 +122,8 @@ def _check_object(
 ) -> Breaches:
     for needed in privileges(Owners(view), new):
         if not needed.is_allowed_by(settings.allow):
-            advice = f" (an administrator can run `swarm preview set {preview.project} --allow {needed.grant}`)"
-            yield needed.part, needed.cause + (advice if is_allowable(needed.grant) else "")
+            advice = f"an administrator can run `swarm preview set {preview.project} --allow {needed.grant}`"
+            yield needed.part, f"{needed.cause} ({advice if is_allowable(needed.grant) else _REPLACE_IT})"
     if old is None:
         count = 1 + sum(stack_of(view, it) == preview.id for it in view.all(type(new)))
         if count > _MOST[type(new)].most:

@@ -17,11 +17,13 @@ from functools import partial
 from msgspec.structs import replace
 
 from swarm_agent.access import previews, writes
+from swarm_agent.access.calls import require_stack
 from swarm_agent.access.ownership import Owners
 from swarm_agent.access.reads import DryRun
 from swarm_agent.manager.control import networks, routes, secrets, services, volume_rules
 from swarm_agent.manager.control.lookup import find
 from swarm_agent.manager.orchestrator.tasks import new_task
+from swarm_agent.manager.previews import opening
 from swarm_agent.model import limits
 from swarm_agent.model.base import Object, always
 from swarm_agent.model.errors import BadRequest, ClusterError
@@ -31,10 +33,12 @@ from swarm_agent.model.service.depends_on import STACK
 from swarm_agent.model.specs import ConfigSpec, SecretSpec, ServiceSpec
 from swarm_agent.model.stack.access import Grant
 from swarm_agent.model.stack.deployments import KeptBlob
+from swarm_agent.model.stack.previews import PreviewRequest
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
 from swarm_agent.worker.engine_rules import Objection, objections
 from swarm_client.rules.grants import ACCESS, LOST_GRANT, REJECTED
+from swarm_client.rules.preview_names import name_set
 
 from .context import Context
 from .message import Response, json_response
@@ -54,6 +58,7 @@ class Proposal(Object, frozen=True):
 
 class Proposals(Object, frozen=True):
     changes: list[Proposal] = []
+    preview: PreviewRequest | None = None  # its deployment first renews it, and gives it these host names
 
 
 class Rejection(Object, frozen=True):
@@ -69,12 +74,17 @@ class Rejection(Object, frozen=True):
 
 async def validate(context: Context) -> Response:
     """The rejections; none if all changes would be accepted."""
-    changes = context.request.json(Proposals).changes
+    proposals = context.request.json(Proposals)
+    changes = proposals.changes
     if len(changes) > limits.PROPOSALS.most:
         raise BadRequest(limits.refusal(limits.PROPOSALS, len(changes)))
     grant = context.key.grant if context.key is not None else None
     before = await context.store.read()
     unchanged, tx = context.store.draft(), context.store.draft()
+    if proposals.preview is not None:
+        if context.key is not None:
+            require_stack(context.key, name_set(proposals.preview.project))
+        opening.open_preview(tx, proposals.preview)
     found: list[Rejection] = []
     uncreated: set[str] = set()
     for position, change in enumerate(changes):

@@ -1,5 +1,6 @@
 """Previews from the command and the modules to the store. tests/unit/backups has their data."""
 
+import asyncio
 import base64
 import json
 import random
@@ -18,6 +19,7 @@ from swarm_agent.status import previews as rows
 from swarm_agent.status.schema import Problem
 from swarm_cli.project import deploy
 from swarm_client.api.client import Client
+from swarm_client.api.errors import ApiError
 from swarm_client.compose.finding import complete_request
 from swarm_client.compose.nodes import Findings
 from swarm_client.compose.previews import load_preview
@@ -34,6 +36,7 @@ from .test_verbs_with_key import change_grant, ci
 __all__ = ["ci", "shop"]
 
 STACK = "com.docker.stack.namespace"
+MAIN_ROUTE = {"swarm.http.host": "shop.test"}
 PROJECT = """
 services:
   web:
@@ -242,7 +245,40 @@ async def test_a_service_names_the_volumes_that_a_later_one_mounts_with_its_own(
 
 def test_a_volumes_key_may_contain_the_seeds_name():
     assert rename_volume("shop_shop_data", "shop", "shop--a") == "shop--a_shop_data"
-    assert rename_volume("up_shop", "shop", "shop--a") == rename_volume("up_shop--a", "shop", "shop--a")
+    for name, renamed in (("shopdata", "shop--a_shopdata"), ("up_{}", "shop--a_up_shop"), ("shop_{}", "shop--a_shop")):
+        assert {rename_volume(name.format(it), "shop", "shop--a") for it in ("shop", "shop--a")} == {renamed}
+
+
+async def test_a_dry_run_accepts_a_new_name_within_the_budget_of_certificates(shop, ci):
+    await shop("preview set shop --domain preview.example.com --certificates 2")
+    await ci("deploy --preview a")
+    shop.write(1, {"admin": {"image": "web:1", "labels": {"swarm.http.host": "a.shop.test"}}}, labels=MAIN_ROUTE)
+    assert "2 of their 2 certificates" in await ci("deploy --preview a --dry-run", code=1)
+    await shop("preview set shop --certificates 3")
+    before = shop.door.store.view().all(Preview)
+    for user in (shop, ci):
+        assert "shop--a_admin" in await user("deploy --preview a --dry-run")
+    assert shop.door.store.view().all(Preview) == before
+
+
+async def test_a_key_cannot_try_the_previews_of_another_project(shop, ci):
+    await shop("preview set blog --domain blogs.test")
+    request = {"Preview": {"Project": "blog", "Branch": "a"}}
+    with pytest.raises(ApiError, match="not for blog-previews"):
+        await asyncio.to_thread(Client(str(ci.door.path)).post, "/swarm-agent/v1/validate", request)
+
+
+async def test_a_refusal_says_what_the_branch_can_do(shop):
+    shop.write(1, volumes=["/srv:/srv"])
+    assert "compose.preview.yaml" in await shop("deploy --preview a", code=1)
+    shop.write(1, {"s" * 40: {"image": "web:1"}})
+    assert "shorter name" in await shop("deploy --preview feature/long-name-of-a-branch", code=1)
+
+
+async def test_the_hosts_time_zone_needs_no_change_of_the_files(shop, ci):
+    shop.write(1, volumes=["/etc/localtime:/etc/localtime:ro", "/etc/timezone:/etc/timezone:ro"])
+    assert "leaves out: /etc/timezone of web" in await ci("deploy --preview a")
+    assert [it.source for it in read_spec(shop, "shop--a_web").task_template.container.mounts] == ["/etc/localtime"]
 
 
 async def test_a_lower_memory_limit_keeps_the_way_back(shop, ci):

@@ -25,6 +25,7 @@ from .request import CLUSTER, DOT_ENV, SHELL, Request
 _DROPPED_KEYS = ("ports", "logging", "scale", "mem_limit", "mem_reservation", "memswap_limit")
 _DROPPED_ROUTE_LABEL = re.compile(rf"swarm\.http\..*(redirect_from|header\.{names.ROBOTS[0]})", re.IGNORECASE)
 _OWN_VARIABLE = re.compile(r"\$(?P<brace>\{)?(?P<name>SWARM_PREVIEW\w*)(?(brace)[^}]*\})")
+_ZONE_FILE = "/etc/timezone"  # on a host that lacks it, the mount would create a folder
 _PATH_VARIABLES = ("PWD", "HOME")
 
 
@@ -105,6 +106,7 @@ def _describe_omissions(declared: Node, confined: Node) -> list[str]:
             "further replicas": replicas > 1 or deploy.get("mode", "").startswith("global"),
             "ports": service["ports"],
             "logging": service["logging"],
+            _ZONE_FILE: any(it.get("source") == _ZONE_FILE for it in service["volumes"]),
             "reservations": service["mem_reservation"] or deploy["resources"]["reservations"],
             "schedule": labels.get(CRON, ON_DEMAND) != ON_DEMAND,
         }
@@ -187,6 +189,7 @@ def _confine_service(name: str, service: Node, target: PreviewTarget, hosts: Map
     if service["build"].value is not None and not service["image"]:  # the name by which other builds know it
         service = _edit(service, image=f"{target['project']}-{name}".lower())
     plain_labels = _confine_labels(service["labels"], hosts)
+    service = _edit(service, volumes=[it for it in service["volumes"] if it.get("source") != _ZONE_FILE])
     return _edit(service, *_DROPPED_KEYS, deploy=deploy, labels=plain_labels, oom_score_adj=names.OOM_SCORE)
 
 

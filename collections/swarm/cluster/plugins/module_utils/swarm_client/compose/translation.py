@@ -146,10 +146,11 @@ def _check_name(name: str, service: Node, project: Project) -> None:
     ):
         project.findings.refuse(service, f"another service also gets the name {full}; rename one of them")
     if len(full) > _LONGEST_NAME or not _SERVICE_NAME.fullmatch(full):
+        first_choice = "give the preview a shorter name, or " if project.preview and len(full) > _LONGEST_NAME else ""
         project.findings.refuse(
             service,
             f"{full} cannot be a service's name, which has up to {_LONGEST_NAME} letters, digits, hyphens and "
-            f"underscores; rename it, and list the old name under the network's aliases",
+            f"underscores; {first_choice}rename the service, and list the old name under the network's aliases",
         )
 
 

@@ -22,12 +22,15 @@ from .plan.objects import find_missing_externals
 from .state import State
 
 
-def ask_cluster(client: Client, plan: Plan, at: Locate) -> list[Finding]:
+def ask_cluster(client: Client, plan: Plan, at: Locate, preview: Json | None = None) -> list[Finding]:
     """Return what the cluster or its engines would reject or warn of. Older agents return nothing.
 
-    The real change gives the same warnings, so a frontend shows each once."""
+    The real change gives the same warnings, so a frontend shows each once. `preview` is the request that
+    precedes the changes of a preview."""
     asked = [(change, proposal) for change in plan.changes if (proposal := _make_proposal(change))]
-    request = {"Changes": [proposal for _change, proposal in asked]}
+    request: Json = {"Changes": [proposal for _change, proposal in asked]}
+    if preview:
+        request["Preview"] = preview
     try:
         found = write_once(lambda: client.post("/swarm-agent/v1/validate", request, warnings="1")) if asked else []
     except ApiError as error:

@@ -13,8 +13,7 @@ from ..api.failover import write_once
 from ..api.polling import Tell, poll
 from ..api.waits import explain_wait
 from ..resources import history
-from ..resources.previews import LEVEL, PATH, PreviewTarget, find_preview
-from ..rules.preview_names import HOST_LABEL
+from ..resources.previews import LEVEL, PATH, PreviewTarget, find_preview, make_request
 from ..rules.words import format_stamp
 from .changes import Plan
 from .desired import Desired
@@ -26,17 +25,12 @@ class PreviewSteps:
     def __init__(self, client: Client, desired: Desired, target: PreviewTarget) -> None:
         self._client, self._target, self._stack = client, target, target["stack"]
         self.project, self.is_new = target["project"], not target["exists"]
-        labels = (pair for service in desired.services.values() for pair in service["labels"].items())
-        hosts = {host for label, text in labels if HOST_LABEL.fullmatch(label) for host in text.split(",")}
-        self._hosts = sorted(hosts, key=lambda host: (len(host), host))
+        self._request = make_request(target, desired.services.values())
         self.found: Json = {}  # the cluster's last answer
 
     def request(self, dry_run: bool = False) -> None:
         """Create the preview, or give it a whole lifetime again."""
-        target = self._target
-        body = {"Project": target["project"], "Branch": target["branch"], "Hosts": self._hosts}
-        query, must_exist = {"dry-run": dry_run}, {"MustExist": target["exists"]}
-        self.found = write_once(lambda: self._client.call("POST", PATH, query, body | must_exist))
+        self.found = write_once(lambda: self._client.call("POST", PATH, {"dry-run": dry_run}, self._request))
 
     @contextlib.contextmanager
     def hold_preview(self) -> Iterator[None]:

@@ -10,7 +10,7 @@ from ..api import caller
 from ..api.client import Client
 from ..api.errors import ClientError
 from ..resources import history
-from ..resources.previews import redirect_advice
+from ..resources.previews import make_request, redirect_advice
 from ..resources.service import Services
 from ..rules.findings import Consent, Finding, describe_refusal
 from ..rules.grants import ACCESS
@@ -134,10 +134,16 @@ def _ask_cluster(review: Review) -> Iterator[Finding]:
     desired, state, plan = review.desired, review.state, review.plan
     found = list(check_label_levels(desired, state, plan))
     if state.manager and not found:
-        found = ask_cluster(review.client, plan, desired.prefix_place)
+        found = _validate_plan(review)
     if any(it.stops for it in found) and desired.stack_file and not review.options.lenient and not _uses_key(review):
         found = [it.to_warning() for it in found]  # the real request accepts a service whose tasks cannot start
     yield from found
+
+
+def _validate_plan(review: Review) -> list[Finding]:
+    desired = review.desired
+    preview = make_request(desired.preview, desired.services.values()) if desired.preview else None
+    return ask_cluster(review.client, review.plan, desired.prefix_place, preview)
 
 
 def _explain_missing_grants(review: Review) -> list[Finding]:
@@ -147,7 +153,7 @@ def _explain_missing_grants(review: Review) -> list[Finding]:
     found = [hidden.get(it.subject, it) if it.kind is EXTERNAL else it for it in review.plan.findings]
     named = {it.subject for it in found if it.kind is ACCESS} - {""}
     try:
-        further = ask_cluster(review.client, review.plan, review.desired.prefix_place)
+        further = _validate_plan(review)
     except ClientError:  # the first refusals matter
         return found
     return found + [it for it in further if it.kind is ACCESS and it.subject not in named]

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import Any, TypedDict
 
 from ..api import caller
@@ -30,6 +30,18 @@ class PreviewTarget(TypedDict):
     seed: str
     memory: int
     exists: bool  # when the deployment began
+
+
+def make_request(target: PreviewTarget, services: Iterable[Json]) -> Json:
+    """Return the request that creates or renews a preview, with the host names of these declared services."""
+    labels = (pair for service in services for pair in service["labels"].items())
+    hosts = {host for label, text in labels if names.HOST_LABEL.fullmatch(label) for host in text.split(",")}
+    return {
+        "Project": target["project"],
+        "Branch": target["branch"],
+        "Hosts": sorted(hosts, key=lambda host: (len(host), host)),
+        "MustExist": target["exists"],
+    }
 
 
 def list_setups(client: Client) -> list[Json]:

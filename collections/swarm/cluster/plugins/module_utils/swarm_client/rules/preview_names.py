@@ -47,9 +47,10 @@ def read_stack(name: str) -> str:
 
 def rename_volume(name: str, seed: str, stack: str) -> str:
     """Return a preview's name for a volume of the seed, or for a fixed name in the project's files."""
-    if seed and stack not in name:  # a fixed name may have ${COMPOSE_PROJECT_NAME} at any place
-        name = name.replace(seed, stack, 1)
-    return name if name.startswith((f"{stack}_", f"{stack}.")) else f"{stack}_{name}"
+    project = seed or stack
+    in_seed = name.replace(stack, project)  # a fixed name may have ${COMPOSE_PROJECT_NAME} at any place
+    has_prefix = in_seed.startswith((f"{project}_", f"{project}."))
+    return stack + in_seed.removeprefix(project) if has_prefix else f"{stack}_{in_seed}"
 
 
 def is_within(host: str, domain: str) -> bool:

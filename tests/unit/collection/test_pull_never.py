@@ -65,6 +65,13 @@ async def test_an_image_that_only_a_registry_has_is_refused(shop, answers, local
     assert "`pull_policy: never`" in await shop("deploy", code=1)
 
 
+async def test_an_image_that_no_host_has_is_refused_while_its_registry_is_down(shop, answers, monkeypatch):  # noqa: F811
+    answers.local, answers.registry = ABSENT, (500, {"message": "connection refused"})
+    monkeypatch.setattr(local_images, "list_image_hosts", lambda _client, _image: [{"Hostname": "host1"}])
+    shop.write(1, image=IMAGE, pull_policy="never")
+    assert "would come from its registry" in await shop("deploy", code=1)
+
+
 @pytest.mark.parametrize(("image", "registry"), [(IMAGE, ABSENT), (f"{IMAGE}@sha256:{'f' * 64}", STRANGERS)])
 async def test_an_image_that_no_other_can_replace_deploys(shop, answers, image, registry):  # noqa: F811
     answers.local, answers.registry = ABSENT, registry

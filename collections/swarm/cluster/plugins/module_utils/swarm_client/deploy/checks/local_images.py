@@ -28,7 +28,7 @@ OLDER_IMAGE = Kind(
 def check_local_images(services: Services, desired: Desired, state: State) -> Iterator[Finding]:
     """Yield the services that would get a registry's image, or an older build of the same name."""
     for short, step in desired.steps.items():
-        if step.get("never_pulls") and "@" in state.images[short].reference:
+        if step.get("never_pulls"):
             for finding in _check_image(services, state, short):
                 yield replace(finding, fact=desired.prefix_place(short, "Image", finding.fact))
 

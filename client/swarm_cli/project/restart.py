@@ -7,6 +7,7 @@ from swarm_cli.output import Output
 from swarm_cli.session import Session
 from swarm_client.api.errors import ClientError
 from swarm_client.deploy.deployed import plan_restart
+from swarm_client.resources.jobs import is_scheduled
 
 from .changing import Changing
 from .stack import Stack
@@ -24,7 +25,7 @@ def add_commands(commands: Commands) -> None:
 def restart(session: Session, output: Output, services: list[str]) -> None:
     """Replace tasks as an update does, and wait for the new ones. A job runs again only if you name it.
 
-    It does not read changed files; `swarm deploy` does.
+    It does not read changed files; `swarm deploy` does. Only `swarm job run` waits for a job that has a trigger.
     """
     stack = Stack(session)
     changing = Changing(session, stack)
@@ -40,3 +41,5 @@ def restart(session: Session, output: Output, services: list[str]) -> None:
     changing.settle(plan)
     output.heading(f"Restarting {', '.join(plan.needs)} of {stack}")
     changing.apply(plan)
+    for job in (stack.short(it) for it in chosen if is_scheduled(it)):
+        output.line(f"A run of {job} has started; `swarm job ls {job}` shows its result. `swarm job run` would wait.")

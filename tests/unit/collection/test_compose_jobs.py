@@ -53,6 +53,12 @@ async def test_nothing_but_its_trigger_runs_a_job(shop):
     assert has_begun(shop) and shop.spec("report").task_template.restart_policy.condition == "none"
 
 
+async def test_a_restart_says_that_it_does_not_wait_for_the_run(shop):
+    write(shop)
+    await shop("deploy")
+    assert "`swarm job ls report`" in await shop("restart report") and has_begun(shop)
+
+
 async def test_each_key_of_the_triggers_takes_effect(shop):
     write(shop, triggers={"manual": False, "schedule": [NIGHTLY]})
     await shop("deploy")

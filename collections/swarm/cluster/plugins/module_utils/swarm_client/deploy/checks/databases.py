@@ -112,7 +112,7 @@ def _find_former_server(services: Services, state: State, new: postgres.Server) 
 def _compare_libraries(short: str, old: postgres.Server, new: postgres.Server) -> Finding | None:
     verdict = postgres.judge_libraries(old.library, new.library)
     if verdict is None:
-        text = f"The C library of {short} is not checked until the hosts report it for the old and the new image."
+        text = f"The C library of {short} is not checked, because no host can tell it for the old or for the new image."
         return Finding(COLLATION, short, text, "", Severity.NOTE)
     text, needs_consent = verdict
     if needs_consent:

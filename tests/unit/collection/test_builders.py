@@ -8,6 +8,7 @@ import json
 import os
 import random
 import re
+import shutil
 import subprocess
 import sys
 import time
@@ -28,10 +29,12 @@ from swarm_cli.main import main
 from swarm_cli.project import deploy as deploy_verb
 from swarm_client.compose.build_context import Context
 from swarm_client.deploy import reading
+from swarm_client.deploy.image import images
 from swarm_client.project.builder import LocalEngine
 from swarm_client.project.building import Building
 from tests.support import private_engine, programs
 from tests.support.buildx import configure_buildx
+from tests.support.debian_files import archive_of
 from tests.support.labkit import ROOT
 from tests.support.waiting import until
 from tests.unit.api.keyed_kit import API, open_keyed, service
@@ -224,6 +227,49 @@ async def test_a_base_of_the_project_is_built_here_but_not_sent_again(deploy, do
     (project / "child/Dockerfile").write_text("FROM shop-web\nENV A=2\n")
     assert "Building shop-web" not in await deploy("--builder", "local")
     assert await image_of(door) == before
+
+
+@pytest.mark.parametrize("builder", ["", "local"])
+async def test_no_image_is_built_on_another_stacks_base_of_the_same_name(
+    deploy, door, project, laptop, manager, tmp_path, monkeypatch, builder
+):
+    engine, arguments = (laptop, ["--builder", builder]) if builder else (manager, [])
+    (project / "compose.yaml").write_text(
+        "services: {web: {build: app, image: base, command: [x]}, child: {build: child, command: [x]}}"
+    )
+    (project / "child").mkdir()
+    (project / "child/Dockerfile").write_text("FROM base\nENV A=1\n")
+    theirs = engine.docker("build", "-q", "app")
+    (project / "app/line").write_text("ours")
+    build_command = images.build_command
+
+    def take_the_name(recipe, *rest):
+        if recipe["bases"]:
+            engine.docker("tag", theirs, "base")
+        return build_command(recipe, *rest)
+
+    with monkeypatch.context() as patch:
+        patch.setattr("swarm_client.project.builder.build_command", take_the_name)
+        patch.setattr(images, "build_command", build_command if builder else take_the_name)
+        assert "took the name base" in await deploy(*arguments, code=1)
+    assert engine.docker("image", "inspect", "--format={{.Id}}", "base") == theirs
+    await deploy(*arguments)
+    assert file_in(manager, await image_of(door, "shop_child"), "/line", tmp_path) == b"ours"
+
+
+async def test_a_preview_shares_no_cache_mount_with_production(upgraded, deploy, project, manager, tmp_path):
+    shutil.copy(archive_of("busybox", "busybox", ["bin/busybox"], []), project / "app/busybox.tar")
+    (project / "app/Dockerfile").write_text(
+        'FROM scratch\nADD busybox.tar /\nSHELL ["/bin/busybox", "sh", "-c"]\nCOPY line /\n'
+        'RUN --mount=type=cache,target=/cache read x </line; echo "$x" >/cache/"$x"; echo /cache/* >/seen\n'
+    )
+    (project / "compose.yaml").write_text("services: {web: {build: {context: app, network: none}, command: [x]}}")
+    set_up = ["preview", "set", "shop", "--domain", "preview.test", "--host", f"unix://{upgraded.path}"]
+    assert await asyncio.to_thread(main, set_up) == 0
+    for line, arguments in (("branch", ["--preview", "a"]), ("main", [])):
+        (project / "app/line").write_text(line)
+        await deploy(*arguments)
+    assert file_in(manager, await image_of(upgraded), "/seen", tmp_path) == b"/cache/main\n"
 
 
 async def test_the_volumes_of_a_build_are_kept_although_no_host_answers(upgraded, deploy, project, laptop, monkeypatch):

@@ -178,6 +178,8 @@ def _read_main_context(build: Node) -> Context:
 def _list_arguments(build: Node, objects: Objects) -> list[str]:
     variables = objects.project.request.variables
     values = {name: variables.get(name) if node.value is None else node.value for name, node in build["args"].items()}
+    if objects.project.preview:  # or the branch's files could stay in a cache mount that production's build reads
+        values["BUILDKIT_CACHE_MOUNT_NS"] = objects.project.name
     found = [f"--build-arg={name}={value}" for name, value in sorted(values.items()) if value is not None]
     found += [f"--label={name}={node.value or ''}" for name, node in build["labels"].items()]
     found += [f"{option}={build.get(key)}" for key, option in _OPTIONS.items() if build[key]]

@@ -18,7 +18,7 @@ from ..api.errors import ClientError
 from ..compose.builds import Build
 from ..deploy.desired import Recipe
 from ..deploy.image.build_script import BUILDER_PROBE, request_buildkit
-from ..deploy.image.images import BUILD_ENVIRONMENT, build_command
+from ..deploy.image.images import BUILD_ENVIRONMENT, build_command, require_own_bases
 from .build_cli import copy_context, pack_context, uses_buildkit
 
 VARIABLE = "SWARM_LOCAL_ENGINE"
@@ -211,4 +211,6 @@ class LocalBuilder:
                 self._run(recipe["tags"][0], located, environment)
             self._ids[digest] = self._engine.run_docker("image", "inspect", "--format={{.Id}}", own)
             self._engine.run_docker("image", "rm", "--no-prune", own)
+            names = [name for base in recipe["bases"] for name in self._recipes[base]["tags"]]
+            require_own_bases(names, self._ids.values(), self._engine.inspect_image)
         return self._ids[digest]

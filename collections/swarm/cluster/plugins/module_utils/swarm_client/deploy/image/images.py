@@ -14,7 +14,7 @@ import json
 import re
 import threading
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Container, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from typing import TypeVar
 
@@ -84,6 +84,18 @@ def build_command(recipe: Recipe, tags: Iterable[str], pull_bases: bool) -> list
     """Return the docker CLI's arguments."""
     pull = ["--pull"] if pull_bases and not recipe["bases"] else []  # no registry has our bases
     return ["build", *(f"--tag={tag}" for tag in tags), "--force-rm", *pull, *recipe["arguments"]]
+
+
+def require_own_bases(names: Iterable[str], own_ids: Container[str], inspect: Callable[[str], Json | None]) -> None:
+    """After a build, raise ClientError if one of its bases' names has gone to an image that is not this run's.
+
+    All stacks share an engine's names, and a Dockerfile knows its base only by name."""
+    for name in names:
+        if (inspect(name) or {}).get("Id", "") not in own_ids:
+            raise ClientError(
+                f"another build took the name {name} while an image was built on it",
+                remedy="deploy again when the other build has ended, or give each stack's base a name of its own",
+            )
 
 
 class BuiltImages:
@@ -204,6 +216,7 @@ class BuiltImages:
         began, output = time.monotonic(), ""
         try:
             output = builder(digest, self._make_command(digest)) or ""
+            self._check_bases(digest)
             self.found[digest] = self._engine.get(f"/images/{self._repository}:{digest}/json")
             self._name_build(digest)  # before the note, because each note makes the engine list all its images
         except BuildFailed as error:
@@ -216,6 +229,16 @@ class BuiltImages:
                 Result=self.found.get(digest, {}).get("Id", ""),
             )
 
+    def _check_bases(self, digest: str) -> None:
+        """Raise ClientError if a new build may have a wrong base. It then loses its tag, so that no run finds it."""
+        bases = self._builds[digest]["bases"] if self._gives_names else ()
+        names = [image_name(name) for base in bases for name in self._builds[base]["tags"]]
+        try:
+            require_own_bases(names, {image["Id"] for image in self.found.values()}, self._inspect_image)
+        except ClientError:
+            self._engine.delete(f"/images/{self._repository}:{digest}", force=True)
+            raise
+
     def _make_command(self, digest: str) -> list[str]:
         build, tag = self._builds[digest], f"{self._repository}:{digest}"
         return ["import", "-", tag] if build["folder"] else build_command(build, [tag], self._options.pull_bases)
@@ -225,8 +248,11 @@ class BuiltImages:
         self._engine.post(f"/images/{image['Id']}/tag", repo=repository, tag=tag)
 
     def take_names_back(self, digests: Iterable[str]) -> None:
-        """Return the names of these builds to the images that had them."""
+        """Return the names of these builds to the images that had them, unless another build has taken them since."""
+        own_ids = {image["Id"] for image in self.found.values()}
         for name in {image_name(name) for digest in digests for name in self._builds[digest]["tags"]} & {*self._former}:
+            if (present := self._inspect_image(name)) and present["Id"] not in own_ids:
+                continue
             self._engine.delete(f"/images/{name}", force=True)
             if former := self._former[name]:
                 self._tag_image(former, name)

@@ -5,6 +5,7 @@ import base64
 import json
 import random
 import re
+import subprocess
 from functools import partial
 
 import pytest
@@ -207,6 +208,20 @@ async def test_an_env_file_in_a_build_context_needs_consent(shop):
     assert re.search("dockerignore.* --allow untracked:.env", await shop("deploy --preview a --dry-run", code=1))
     (shop.folder / ".dockerignore").write_text(".env")
     await shop("deploy --preview a --dry-run")
+
+
+@pytest.mark.parametrize("count", [1, 120], ids=["as configs", "as an image"])
+async def test_an_ignored_file_in_a_mounted_folder_needs_consent(shop, count):
+    (shop.folder / "conf").mkdir()
+    for name in (*range(count), "key.pem"):
+        (shop.folder / f"conf/{name}").write_text("x")
+    (shop.folder / ".gitignore").write_text("*.pem\n.env")
+    shop.write(1, volumes=["./conf:/conf:ro"])
+    for line in ("init", "add .", "-c user.name=a -c user.email=a@a.test commit -m a"):
+        subprocess.run(["git", *line.split()], cwd=shop.folder, check=True, capture_output=True)
+    told = await shop("deploy --preview a --dry-run", code=1)
+    assert set(re.findall(r"untracked:([\w/.]*\w)", told)) == {"conf/key.pem"}
+    await shop("deploy --preview a --dry-run --allow untracked:conf/key.pem")
 
 
 async def test_the_previews_variables_win_and_can_name_each_services_url(shop):

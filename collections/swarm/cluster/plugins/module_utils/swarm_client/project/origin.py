@@ -53,9 +53,8 @@ def read_origin(project: Project, builds: Iterable[Build]) -> Origin:
     for merged in (it.folder for it in contexts if isinstance(it, MergedFiles)):
         origin.inputs.sources.update(_describe_merged_folder(merged, folder, tree))
     if project.preview:
-        env_files = (os.path.join(it.folder, path) for it in contexts for path in it.paths if is_env_name(path))
-        untracked = (it for it in env_files if os.path.isfile(it) and not (tree and tree.is_tracked(it)))
-        origin = replace(origin, sent_env_files=[_format_path(path, folder) for path in untracked])
+        untracked = (path for context in contexts for path in _list_private_paths(context, tree))
+        origin = replace(origin, private_paths=[_format_path(path, folder) for path in untracked])
     if tree is None:
         return origin
     secrets = [entry.get("file") for _key, entry in project.document["secrets"].items() if entry["file"]]
@@ -77,6 +76,19 @@ def read_origin(project: Project, builds: Iterable[Build]) -> Origin:
         committed=[_format_path(path, folder) for path in committed],
         converted=_find_converted(project, contexts, tree),
     )
+
+
+def _list_private_paths(sent: Context | Content, tree: _WorkTree | None) -> list[str]:
+    """Return the paths that git lacks and that may have production's values.
+
+    All of a mounted folder counts, as it does if its files become configs. Of a build context, only env files count."""
+    if isinstance(sent, Context):
+        env_files = (os.path.join(sent.folder, path) for path in sent.paths if is_env_name(path))
+        return [it for it in env_files if os.path.isfile(it) and not (tree and tree.is_tracked(it))]
+    paths = {os.path.join(sent.folder, path) for path in sent.paths if path != "."}
+    if tree and tree.is_tracked(sent.folder):
+        return list(tree.select_missing(paths))
+    return [os.path.commonpath(list(paths))] if paths else []
 
 
 def _describe_merged_folder(merged: str, folder: str, tree: _WorkTree | None) -> dict[str, str]:
@@ -272,6 +284,10 @@ class _WorkTree:
         """Return whether every clone has a version of this file."""
         real = os.path.realpath(path)
         return not self.lacks_path(path) and not any(is_inside(real, it) for it in self._untracked)
+
+    def select_missing(self, paths: set[str]) -> set[str]:
+        """Return the untracked and the ignored among these real paths. Such a folder stands for its content."""
+        return paths & (self._untracked | self._ignored)
 
     def list_untracked(self, folder: str) -> list[str]:
         """Return the paths in a folder that git neither tracks nor ignores, relative to it."""

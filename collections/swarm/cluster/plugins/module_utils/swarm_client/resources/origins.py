@@ -62,7 +62,7 @@ class Origin(Revision):
     committed: Sequence[str] = ()  # the files that were read and are as in the commit
     nearby: Sequence[str] = ()  # the files that another deployment may have used as compose files
     converted: Sequence[str] = ()  # the deployed files that have other line ends than in git
-    sent_env_files: Sequence[str] = ()  # for a preview: those in its build contexts and folders that git lacks
+    private_paths: Sequence[str] = ()  # for a preview: what git lacks of its folders, and of its contexts' env files
     git_error: str = ""  # why git cannot read a repository that is there
     remotes: Sequence[str] = ()
     ancestors: Sequence[str] = ()  # the commit itself comes first

@@ -10,7 +10,7 @@ from ..changes import INVALID
 from ..desired import LOCAL, Desired, Options
 
 UNTRACKED = Kind(
-    "untracked", Severity.CONSENT, "the file", "A preview would get an env file, secret or config that git lacks."
+    "untracked", Severity.CONSENT, "the file", "A preview would get an env file, secret or mounted file that git lacks."
 )
 
 
@@ -18,7 +18,7 @@ def check_preview(desired: Desired, options: Options) -> Iterator[Finding]:
     """Yield the files that may have production's values, and the builds that would need production's image names."""
     uses = (it for it in desired.variables.get("uses", []) if options.origin.inputs.sources.get(it["name"]) == CHECKOUT)
     named = {it.get("file") or it["name"] for it in uses}
-    for file in sorted(named.union(options.origin.sent_env_files)):
+    for file in sorted(named.union(options.origin.private_paths)):
         fact, remedy = f"{file} is not in git, so it may have production's values", "Deploy from a fresh clone."
         if file not in named:
             fact += ", and a build or a mounted folder would copy it"

@@ -93,6 +93,7 @@ def _describe_preview(view: Reader, preview: Preview) -> dict[str, Any]:
         "Host": preview.host,
         "URLs": list_urls(view, preview),
         "ExpiresAt": preview.expires_at,
+        "Seed": preview.seed,
         "IsSeeded": preview.is_seeded,
         "Seeded": {name: copy.backup_time for name, copy in preview.copies.items()},
         "IsRemoved": preview.is_removed,

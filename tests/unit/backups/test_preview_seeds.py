@@ -50,6 +50,7 @@ async def test_a_retry_completes_the_same_set_and_nothing_is_restored_later(clus
     await cluster.back_up()
     done = await seed(cluster)
     assert done["IsSeeded"] and done["Seeded"] == {"shop--a_db": first.time, "shop--a_wal": first.time}
+    assert done["Seed"] == "seed"
     copy = cluster.volume("shop--a_db")
     assert copy.labels == {STACK: "shop--a"} and cluster.store.view().get(BackupState, copy.id) is None
     await create(cluster)

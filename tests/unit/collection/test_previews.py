@@ -218,7 +218,7 @@ async def test_an_ignored_file_in_a_mounted_folder_needs_consent(shop, count):
     (shop.folder / ".gitignore").write_text("*.pem\n.env")
     shop.write(1, volumes=["./conf:/conf:ro"])
     for line in ("init", "add .", "-c user.name=a -c user.email=a@a.test commit -m a"):
-        subprocess.run(["git", *line.split()], cwd=shop.folder, check=True, capture_output=True)
+        await asyncio.to_thread(subprocess.check_output, ["git", *line.split()], cwd=shop.folder)
     told = await shop("deploy --preview a --dry-run", code=1)
     assert set(re.findall(r"untracked:([\w/.]*\w)", told)) == {"conf/key.pem"}
     await shop("deploy --preview a --dry-run --allow untracked:conf/key.pem")
@@ -294,6 +294,13 @@ async def test_the_hosts_time_zone_needs_no_change_of_the_files(shop, ci):
     shop.write(1, volumes=["/etc/localtime:/etc/localtime:ro", "/etc/timezone:/etc/timezone:ro"])
     assert "leaves out: /etc/timezone of web" in await ci("deploy --preview a")
     assert [it.source for it in read_spec(shop, "shop--a_web").task_template.container.mounts] == ["/etc/localtime"]
+
+
+async def test_a_new_seed_renames_no_volume_of_an_existing_preview(shop):
+    (shop.folder / "compose.yaml").write_text(PROJECT.replace("name: orders", "name: 'data-${COMPOSE_PROJECT_NAME}'"))
+    await shop("deploy --preview a")
+    await shop("preview set shop --seed shop-staging")
+    assert "no changes" in await shop("deploy --preview a --dry-run")
 
 
 async def test_a_lower_memory_limit_keeps_the_way_back(shop, ci):

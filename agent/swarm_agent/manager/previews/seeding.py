@@ -86,7 +86,7 @@ def advance_seeding(tx: Tx, preview: Preview, rng: random.Random) -> tuple[Previ
             copies[name] = _start_copy(tx, volume, snapshot, name, beside, rng)
     volumes = [records.by_name(tx, name) for name in copies]
     have_arrived = all(it is not None and it.state is VolumeState.READY for it in volumes)
-    changed = replace(preview, copies=copies, is_seeded=have_arrived and not due and not errors)
+    changed = replace(preview, seed=seed, copies=copies, is_seeded=have_arrived and not due and not errors)
     return (tx.update(changed) if changed != preview else preview), errors
 
 

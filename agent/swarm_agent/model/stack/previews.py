@@ -61,6 +61,7 @@ class Preview(Stored, frozen=True):
     hosts: list[str] = []  # the names that its routes may have: `host`, and names below it
     seconds_left: int = 0  # at `updated_at`. The leader counts it down, so no wall clock can end a preview.
     memory: int = 0  # the highest setting at any of its deployments, so that a rollback still works
+    seed: str = ""  # that of its data. Its volumes' names depend on it, so a later seed must not count.
     copies: dict[str, SeedCopy] = {}  # by its own volume
     is_seeded: bool = False  # until then, it gets no empty volume; from then on, nothing is restored
     is_removed: bool = False  # the record stays until all hosts have deleted their parts

@@ -86,7 +86,7 @@ def select_preview(setup: Json, branch: str) -> Json | None:
 
 
 def choose_target(setup: Json, branch: str) -> PreviewTarget:
-    """Return the names and limits of a branch's preview. One that exists keeps its host name. No I/O."""
+    """Return the names and limits of a branch's preview. One that exists keeps its host name and seed."""
     project, settings = setup["Project"], setup["Settings"]
     stack = names.name_stack(project, branch)
     found = next((it for it in setup["Previews"] if it["Stack"] == stack and not it["IsRemoved"]), None)
@@ -95,7 +95,7 @@ def choose_target(setup: Json, branch: str) -> PreviewTarget:
         branch=branch,
         stack=stack,
         host=found["Host"] if found else f"{names.shorten_branch(project, branch)}.{settings['Domain']}",
-        seed=settings["Seed"],
+        seed=found["Seed"] if found and found["IsSeeded"] else settings["Seed"],
         memory=settings["Memory"],
         exists=found is not None,
     )

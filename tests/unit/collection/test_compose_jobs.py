@@ -10,7 +10,9 @@ from msgspec.structs import replace
 
 from swarm_agent.manager.control.services import update_service
 from swarm_agent.manager.ends.records import find_open_run
+from swarm_agent.model.levels import LevelReport
 from swarm_agent.model.objects import FeatureLevel, Service
+from swarm_agent.node.introspection import Introspection
 from swarm_cli.main import main
 
 from .test_history import shop
@@ -148,12 +150,22 @@ async def test_no_way_back_to_a_version_without_the_schedule_runs_the_job(shop):
     await shop.deploy(2, declare_job())
     shop.write(2, {"report": {"image": "report"}})
     assert "cannot become replicated" in await shop("deploy", code=1)
-    assert "report" in await shop("rollback --yes") and count_runs() == 0
+    await shop("rollback --yes")
+    assert count_runs() == 0 and read_labels(shop) == {"cron": "@manual"}
+    await shop.deploy(2, declare_job())
     job = shop.door.store.view().by_name(Service, "shop_report")
     await shop.door.store.update(
         lambda tx: update_service(tx, job.id, job.version.index, job.spec, random.Random(0), rollback="previous")
     )
     assert count_runs() == 0 and read_labels(shop) == {"cron": "@manual"}
+
+
+async def test_an_older_cluster_says_that_a_rollback_keeps_a_new_schedule(shop, monkeypatch):
+    await shop.deploy(1, UNSCHEDULED)
+    await shop.deploy(2, declare_job())
+    await shop.door.store.update(lambda tx: [tx.update(replace(it, level=6)) for it in tx.all(FeatureLevel)])
+    monkeypatch.setattr(Introspection, "level", lambda _self: LevelReport(6, 6))
+    assert "job shop_report keeps its schedule" in await shop("rollback --yes")
 
 
 async def test_a_stored_variable_chooses_no_file_of_a_job(shop):

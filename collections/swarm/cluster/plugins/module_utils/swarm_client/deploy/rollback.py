@@ -22,6 +22,7 @@ from ..resources.service_values import mode_of, mode_options
 from ..resources.stack import KINDS
 from ..resources.stack_successors import is_in_the_way
 from ..rules.findings import Finding
+from ..rules.job_labels import CRON, ON_DEMAND_LEVEL, keep_waiting
 from . import progress
 from .changes import (
     INVALID,
@@ -79,7 +80,9 @@ def plan_rollback(state: State, kept: dict[str, Json], spared: Collection[str] =
     """Plan the rollback to a deployment whose services are `kept`, by name. The `spared` ones stay as they are."""
     plan = Plan()
     once = {name for name, it in (state.services | kept).items() if _is_left_alone(it, state)}
-    left = {*once, *spared, *_find_replaced(kept, state, spared)}
+    unscheduled = _remove_new_schedules({name: kept[name] for name in once & kept.keys() - set(spared)}, state, plan)
+    kept = kept | unscheduled
+    left = {*(once - unscheduled.keys()), *spared, *_find_replaced(kept, state, spared)}
     restored = {name: it for name, it in sorted(kept.items()) if name not in left}
     specs = {state.to_short_name(name): _restore_spec(it, state, plan) for name, it in restored.items()}
     for short, spec in specs.items():
@@ -105,6 +108,19 @@ def plan_rollback(state: State, kept: dict[str, Json], spared: Collection[str] =
     if declared and (migrations := find_newer_jobs(kept, state)):
         plan.notes.append(describe_new_schema(migrations, list(declared)))
     return plan
+
+
+def _remove_new_schedules(one_shots: dict[str, Json], state: State, plan: Plan) -> dict[str, Json]:
+    """Return the kept jobs that have got a schedule since, with one that is never due. So no update runs them."""
+    found = {}
+    for name, kept in sorted(one_shots.items()):
+        spec, present = kept["Spec"], labels_of(state.services.get(name, {}))
+        if CRON in present and mode_of(spec).endswith("-job"):
+            if state.level >= ON_DEMAND_LEVEL:
+                found[name] = {**kept, "Spec": {**spec, "Labels": keep_waiting(present, spec["Labels"])}}
+            else:
+                plan.warn(NOT_APPLIED, name, f"job {name} keeps its schedule until all hosts are upgraded")
+    return found
 
 
 def _find_replaced(kept: dict[str, Json], state: State, spared: Collection[str]) -> list[str]:

@@ -296,6 +296,12 @@ async def test_the_hosts_time_zone_needs_no_change_of_the_files(shop, ci):
     assert [it.source for it in read_spec(shop, "shop--a_web").task_template.container.mounts] == ["/etc/localtime"]
 
 
+async def test_a_variable_with_productions_name_gives_a_warning(shop):
+    environment = {"API": "https://${SITE:-shop.test}/v1", "FROM": "mail@shop.test", "CDN": "https://cdn.shop.test"}
+    shop.write(1, labels=MAIN_ROUTE, environment=environment)
+    assert re.findall(r"(\w+) of web has production's name", await shop("deploy --preview a")) == ["API"]
+
+
 async def test_a_new_seed_renames_no_volume_of_an_existing_preview(shop):
     (shop.folder / "compose.yaml").write_text(PROJECT.replace("name: orders", "name: 'data-${COMPOSE_PROJECT_NAME}'"))
     await shop("deploy --preview a")
@@ -385,6 +391,11 @@ async def test_the_modules_set_up_deploy_and_remove_with_check_mode(shop, module
         found.desired["variables"]["digest"] = ""  # the action plugin would have read the stored variables
         result = await stack(check=check, desired=found.desired, contents=found.contents, wait=False)
         assert (result.get("changed"), shop.count(Service), shop.count(Preview)) == (changed, count, count), result
+    await shop("preview set shop --limit 1")
+    other = await stack(preview="b", recall=True, desired={"target": True})
+    second = translate_project(load_preview(request, other["preview_target"], {}, {}, Findings()))
+    result = await stack(check=True, preview="b", desired=second.desired, contents=second.contents)
+    assert "would refuse this now: shop has reached its limit" in str(result["warnings"])
     assert (await stack(check=True, state="absent"))["changed"] and shop.count(Service) == 1
     await finish_removal(shop, "shop--a")
     assert not (await stack(state="absent"))["changed"]

@@ -59,6 +59,7 @@ def load_preview(
             "no service has a route, so the preview has no URL. Give one the label swarm.http.host, or use "
             "`swarm forward --preview BRANCH`."
         )
+    findings.warnings += _warn_of_production_names(services, hosts)
     environment = own | _list_service_urls(services, hosts)
     for name, service in services.items():
         confined = _confine_service(name, service, target, hosts)
@@ -114,6 +115,17 @@ def _describe_omissions(declared: Node, confined: Node) -> list[str]:
         if words := [*filter(asked.get, asked), *sorted(dropped)]:
             parts.append(f"{', '.join(words)} of {name}")
     return [f"The preview leaves out: {'; '.join(parts)}."] if parts else []
+
+
+def _warn_of_production_names(services: Mapping[str, Node], hosts: Mapping[str, str]) -> list[str]:
+    """Return a warning for each variable that leads to a host name which the preview has replaced."""
+    replaced = {host for host, own in hosts.items() if host != own}
+    return [
+        f"{variable} of {name} has production's name {host}; use ${{SWARM_PREVIEW_URL}} or ${{SWARM_PREVIEW_HOST}}"
+        for name, service in services.items()
+        for variable, node in service["environment"].items()
+        for host in sorted(replaced.intersection(re.findall(r"[\w.@-]+", node.value or "")))
+    ]
 
 
 def _list_unset(environment: Node) -> list[str]:

@@ -8,12 +8,12 @@ from functools import partial
 
 from ..api import caller
 from ..api.client import Client
-from ..api.errors import ClientError
+from ..api.errors import ApiError, ClientError
 from ..resources import history
 from ..resources.previews import make_request, redirect_advice
 from ..resources.service import Services
 from ..rules.findings import Consent, Finding, describe_refusal
-from ..rules.grants import ACCESS
+from ..rules.grants import ACCESS, REJECTED
 from .changes import NO_IMAGE, Plan
 from .checking import advise_one_grant, ask_cluster, find_hidden_externals
 from .checks import (
@@ -143,7 +143,12 @@ def _ask_cluster(review: Review) -> Iterator[Finding]:
 def _validate_plan(review: Review) -> list[Finding]:
     desired = review.desired
     preview = make_request(desired.preview, desired.services.values()) if desired.preview else None
-    return ask_cluster(review.client, review.plan, desired.prefix_place, preview)
+    try:
+        return ask_cluster(review.client, review.plan, desired.prefix_place, preview)
+    except ApiError as error:
+        if error.status != 409 or not preview:
+            raise
+        return [Finding(REJECTED, desired.name, error.reason)]  # a limit of previews
 
 
 def _explain_missing_grants(review: Review) -> list[Finding]:

@@ -16,7 +16,7 @@ from typing import Protocol
 
 from ..api.answers import Json
 from ..api.client import Client
-from ..api.errors import ClientError
+from ..api.errors import ApiError, ClientError
 from ..api.polling import Tell, ignore, poll
 from ..api.reading import Access
 from ..api.waits import explain_wait
@@ -129,7 +129,12 @@ class Deployment:
     def _plan_new_preview(self, steps: PreviewSteps) -> Plan:
         """Plan as for a cluster that does not exist yet. The real one knows no such stack until it is created."""
         if self._access.ask("/swarm") and find_setup(self._client, steps.project):  # check mode may lack both
-            steps.request(dry_run=True)
+            try:
+                steps.request(dry_run=True)
+            except ApiError as error:
+                if error.status != 409 or not self._options.lenient:  # an earlier task may raise a limit
+                    raise
+                self.outcome.warnings.append(f"the cluster would refuse this now: {error.reason}")
         options = replace(self._options, lenient=True, uses_key=False)
         offline = Deployment(Client(os.devnull), self._desired, options, self._consent)
         offline.outcome = self.outcome

@@ -28,6 +28,7 @@ MOST_NEARBY = 1000  # YAML files
 MOST_UNTRACKED = 50  # paths of a merged folder in an entry of the history
 MOST_CLONES = 5  # in a chain of local remotes
 _PLACES = ("GIT_DIR", "GIT_WORK_TREE")
+_SUBMODULE = "160000"  # its mode in the index
 _BATCH = 200  # paths in one command line
 _DIGITS = 12  # of a commit
 
@@ -241,6 +242,14 @@ class _WorkTree:
         self._changed = [path for code, path in entries if code != "!!"] + self._find_hidden_changes()
         self._ignored = {path for code, path in entries if code == "!!"}
         self._untracked = {path for code, path in entries if code == "??"}
+        for submodule in map(_WorkTree, self._list_submodules()):  # the status names none of their files
+            self._ignored |= submodule._ignored
+            self._untracked |= submodule._untracked
+
+    def _list_submodules(self) -> list[str]:
+        """Return the folders of the submodules that are checked out."""
+        folders = (path for line, path in zip(self._index, self.tracked, strict=True) if line.split()[1] == _SUBMODULE)
+        return [folder for folder in folders if _read_git_output(folder, "rev-parse", "--show-toplevel") == folder]
 
     def _find_hidden_changes(self) -> list[str]:
         """Return the changed files with skip-worktree or assume-unchanged, which `git status` skips.

@@ -211,14 +211,16 @@ async def test_an_env_file_in_a_build_context_needs_consent(shop):
 
 
 @pytest.mark.parametrize("count", [1, 120], ids=["as configs", "as an image"])
-async def test_an_ignored_file_in_a_mounted_folder_needs_consent(shop, count):
+@pytest.mark.parametrize("repositories", [["."], ["conf", "."]], ids=["plain", "in a submodule"])
+async def test_an_ignored_file_in_a_mounted_folder_needs_consent(shop, count, repositories):
     (shop.folder / "conf").mkdir()
     for name in (*range(count), "key.pem"):
         (shop.folder / f"conf/{name}").write_text("x")
-    (shop.folder / ".gitignore").write_text("*.pem\n.env")
     shop.write(1, volumes=["./conf:/conf:ro"])
-    for line in ("init", "add .", "-c user.name=a -c user.email=a@a.test commit -m a"):
-        await asyncio.to_thread(subprocess.check_output, ["git", *line.split()], cwd=shop.folder)
+    for repository in (shop.folder / name for name in repositories):
+        (repository / ".gitignore").write_text("*.pem\n.env")
+        for line in ("init", "add .", "-c user.name=a -c user.email=a@a.test commit -m a"):
+            await asyncio.to_thread(subprocess.check_output, ["git", *line.split()], cwd=repository)
     told = await shop("deploy --preview a --dry-run", code=1)
     assert set(re.findall(r"untracked:([\w/.]*\w)", told)) == {"conf/key.pem"}
     await shop("deploy --preview a --dry-run --allow untracked:conf/key.pem")
@@ -300,6 +302,19 @@ async def test_a_variable_with_productions_name_gives_a_warning(shop):
     environment = {"API": "https://${SITE:-shop.test}/v1", "FROM": "mail@shop.test", "CDN": "https://cdn.shop.test"}
     shop.write(1, labels=MAIN_ROUTE, environment=environment)
     assert re.findall(r"(\w+) of web has production's name", await shop("deploy --preview a")) == ["API"]
+
+
+async def test_a_new_preview_with_a_local_image_has_a_dry_run(shop):
+    shop.write(1, pull_policy="never")
+    assert "+ service shop--a_web" in await shop("deploy --preview a --dry-run")
+
+
+async def test_two_volumes_do_not_become_one(shop):
+    project = "services: {web: {image: 'web:1', volumes: ['data:/a', 'old:/b']}}\nvolumes: {data: {}, old: {name: %s}}"
+    (shop.folder / "compose.yaml").write_text(project % "data")
+    assert "volumes data and old would both become" in await shop("deploy --preview a", code=1)
+    (shop.folder / "compose.yaml").write_text(project % "'${COMPOSE_PROJECT_NAME}_data'")
+    await shop("deploy --preview a --dry-run")
 
 
 async def test_a_new_seed_renames_no_volume_of_an_existing_preview(shop):

@@ -164,12 +164,17 @@ def _edit(node: Node, /, *dropped: str, **changed: Any) -> Node:
 
 def _own_objects(document: Node, target: PreviewTarget) -> dict[str, dict[str, Node]]:
     """Return the project's objects as the preview's own. An external secret or config has no content to copy."""
-    volumes = {}
+    volumes, first_keys = {}, dict[str, tuple[str, str]]()
     for key, entry in document["volumes"].items():
         external = entry.get("external")
         volumes[key] = _edit(entry, "external", "driver", "driver_opts")
         if fixed := external if isinstance(external, str) else entry.get("name") or (key if external else ""):
             volumes[key] = _edit(volumes[key], name=names.rename_volume(fixed, target["seed"], target["stack"]))
+        plain = f"{target['stack']}_{key}"
+        own, declared = volumes[key].get("name") or plain, fixed or plain
+        other_key, other_declared = first_keys.setdefault(own, (key, declared))
+        if other_declared != declared:
+            raise entry.make_error(f"the volumes {other_key} and {key} would both become {own}; rename one of them")
     networks = {}
     for key, entry in document["networks"].items():
         options = {name: node for name, node in entry["driver_opts"].items() if name == "encrypted"}

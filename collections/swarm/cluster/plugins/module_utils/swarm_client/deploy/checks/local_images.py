@@ -27,7 +27,7 @@ OLDER_IMAGE = Kind(
 
 def check_local_images(services: Services, desired: Desired, state: State) -> Iterator[Finding]:
     """Yield the services that would get a registry's image, or an older build of the same name."""
-    for short, step in desired.steps.items():
+    for short, step in desired.steps.items() if state.manager else ():
         if step.get("never_pulls"):
             for finding in _check_image(services, state, short):
                 yield replace(finding, fact=desired.prefix_place(short, "Image", finding.fact))

@@ -118,6 +118,14 @@ async def test_a_job_without_its_schedule_waits_until_a_service_needs_it(shop):
     assert has_begun(shop) and not read_labels(shop)
 
 
+async def test_the_advice_makes_a_job_without_its_schedule_run_again(shop):
+    await shop.deploy(1, declare_job())
+    assert "`swarm down report`" in await shop.deploy(1, UNSCHEDULED)
+    await shop("down report --yes")
+    await shop.deploy(1, UNSCHEDULED)
+    assert not read_labels(shop)
+
+
 async def test_the_modules_remove_a_schedule_once_and_run_nothing(shop, module):
     job = {"name": "shop_report", "image": "report", "mode": "replicated-job"}
     await module("swarm_service", **job, labels={"swarm.job.cron": "@daily"})

@@ -55,7 +55,8 @@ class EngineNetworks(EngineHttp):
             containers = (await self.get(dict[str, Any], path, timeout=TIMEOUT)).get("Containers") or {}
             if containers and not force:
                 user = next(it.get("Name", key) for key, it in containers.items())
-                remedy = f"if it is not a task, run `docker network disconnect {network.name} {user}` on this host"
+                command = f"docker network disconnect {network.name} {user}"
+                remedy = f"if it is not a task, run `{command}` on this host's own engine, not through the cluster"
                 raise EngineRefusal(403, f"cannot remove network {network.name}: container {user} uses it; {remedy}")
             for container in containers:
                 body = {"Container": container, "Force": True}

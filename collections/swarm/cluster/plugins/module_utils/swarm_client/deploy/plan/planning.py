@@ -49,8 +49,9 @@ def make_plan(desired: Desired, state: State, options: Options) -> Plan:
         plan.findings += backup_plans.check_backup_labels(state.find_spec(short), change.spec, state.level)
     for short in (it for it in desired.services if loses_schedule(it, desired, state)):
         fact = f"job {short} has lost its schedule, and runs only on demand; a new stack would run it at once"
-        remedy = f'Write the label {CRON}: "{ON_DEMAND}". To let deployments run it, first run `swarm down {short}`.'
-        plan.warn(NOT_APPLIED, short, f"{fact}. {remedy}")
+        to_keep = f'To keep the job on demand, write the label {CRON}: "{ON_DEMAND}".'
+        to_run = f"To let deployments run the job, remove it once with `swarm down {short}`."
+        plan.warn(NOT_APPLIED, short, f"{fact}. {to_keep} {to_run}")
     plan.findings += writes.check_writes(state, plan)
     return plan
 

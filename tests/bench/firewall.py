@@ -2,7 +2,7 @@
 
 Two hosts in network namespaces have the agent's rules. Two more have only the nat rules of an engine. One thread sends
 a byte over a TCP connection and back, so no wake-up hides the cost of the kernel's path. Each figure is the CPU time of
-a round trip, beside that of the engine's hosts at the same moment. `--previous` measures the previous release.
+a round trip, beside that of the engine's hosts at the same moment.
 """
 
 from __future__ import annotations
@@ -12,13 +12,12 @@ import signal
 import socket
 import statistics
 import subprocess
-import sys
 import time
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 
-from tests.support.network_bed import Bed, previous_release, run
+from tests.support.network_bed import Bed, run
 
 SAMPLES, ROUND_TRIPS, CONNECTIONS = 150, 200, 20
 ENGINE_RULES = (
@@ -94,7 +93,7 @@ def bridge_netfilter(namespaces: list[str], *, on: bool) -> None:
 
 def main() -> None:
     subprocess.run("modprobe br_netfilter", shell=True, capture_output=True)  # it may be built in
-    with Bed(hosts=2, tree=previous_release() if "--previous" in sys.argv else None) as bed:
+    with Bed(hosts=2) as bed:
         first, second = bed.hosts
         bed.update()
         tasks = [bed.container(first, "c1", 21, ["net1"]), bed.container(second, "c2", 22, ["net1"])]

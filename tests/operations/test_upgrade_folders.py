@@ -1,10 +1,11 @@
 """The last release deploys a project with a data folder, writable content, a history and backups in `cluster`.
 
-Its cluster has encryption, stored variables, access keys and an off-site copy. This checkout upgrades the hosts while
-clients write. The tests share one cluster and run in order.
+Its cluster has encryption, stored variables, access keys, kept logs and an off-site copy. This checkout upgrades the
+hosts while clients write. The tests share one cluster and run in order.
 """
 
 import json
+import re
 
 import pytest
 
@@ -75,6 +76,7 @@ def notes(lab, bucket, tmp_path_factory):
     for version in ("first", "second", "third"):
         edit(project, version)
         notes.deploy_with_the_release()
+        project.inside("files", f"echo logged-{version} > /proc/1/fd/1")
     assert notes.write("from the release")
     project.inside("files", "echo early > /data/file")
     for volume in ("notes_data", "notes.data"):
@@ -100,6 +102,12 @@ def test_the_access_keys_keep_their_roles(notes):
     assert "web" in notes.type_with_key("view", "swarm ps --services").split()
     assert notes.type_with_key("deploy", "swarm exec db cat /run/secrets/db_password") == "one"
     assert "role view" in notes.type_with_key("view", "swarm exec db cat /run/secrets/db_password", code=1)
+
+
+def test_either_command_finds_the_logs_of_tasks_that_ended_under_the_release(notes):
+    for type_ in (notes.project.type, notes.type_with_the_release):
+        found = type_("swarm logs --since 1d --grep logged- files")
+        assert re.findall(r"logged-(\w+)", found) == ["first", "second", "third"]
 
 
 def test_the_next_deployment_of_either_command_replaces_no_container(lab, notes):

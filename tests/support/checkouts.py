@@ -35,6 +35,11 @@ class Checkout:
         (folder / ".cache").symlink_to(ROOT / ".cache")
         return cls(folder)
 
+    @property
+    def python_path(self) -> str:
+        """The value of PYTHONPATH with which `swarm` is this checkout's command."""
+        return ":".join(str(self.folder / name) for name in ("controller", "client", "collections", "agent"))
+
     def variables(self, **values: Any) -> Mapping[str, Any]:
         """The values under this release's names. Release 0.3 has no prefix."""
         prefix = "swarm_" if (self.folder / "roles" / "swarm").is_dir() else ""

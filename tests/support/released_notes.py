@@ -23,16 +23,12 @@ class Notes:
     inventory: Path
     release: Checkout
 
-    @property
-    def _release_sources(self):
-        return ":".join(str(self.release.folder / name) for name in ("controller", "client", "collections", "agent"))
-
     def deploy_with_the_release(self):
-        self.project.deploy(PYTHONPATH=self._release_sources, DOCKER_HOST=f"unix://{self.project.manager.socket()}")
+        self.project.deploy(PYTHONPATH=self.release.python_path, DOCKER_HOST=f"unix://{self.project.manager.socket()}")
 
     def type_with_the_release(self, script):
         """Run a script in which `swarm` is the release's command, and return its output."""
-        return self.project.type(f"export PYTHONPATH={self._release_sources}; {script}")
+        return self.project.type(f"export PYTHONPATH={self.release.python_path}; {script}")
 
     def type_with_key(self, name, script, code=0):
         """Run a script that logs in with the access key in the file `name`, which is beside the project's folder."""
@@ -43,10 +39,6 @@ class Notes:
     @cached_property
     def root(self):
         return self.project.manager.exec("swarmctl route ca").out
-
-    def level(self):
-        asked = "curl -sf --unix-socket /run/swarm-agent/docker.sock http://agent/swarm-agent/v1/level"
-        return self.project.manager.exec(asked).json["Cluster"]
 
     def write(self, text):
         with closing(Site(self.project.manager, self.root)) as site:
@@ -63,6 +55,11 @@ class Notes:
         with closing(Site(host, self.root)) as site:
             site.connect()
             return site.sock.getpeercert(binary_form=True)
+
+
+def read_level(manager):
+    asked = "curl -sf --unix-socket /run/swarm-agent/docker.sock http://agent/swarm-agent/v1/level"
+    return manager.exec(asked).json["Cluster"]
 
 
 def inventory(lab):
@@ -93,7 +90,7 @@ def upgrade_under_load(lab, notes):
     before = containers(lab), [notes.certificate(host) for host in lab]
     with Writers(lab, notes.root) as writers:
         Checkout().play(notes.inventory, "playbooks/upgrade.yml")
-        eventually(lambda: notes.level() == levels.CURRENT)
+        eventually(lambda: read_level(notes.project.manager) == levels.CURRENT)
         upgraded = time.time()
         eventually(lambda: writers.saved_in_a_row(100, upgraded), 120)
     records = notes.records()

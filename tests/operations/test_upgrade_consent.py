@@ -23,7 +23,7 @@ COMPOSE = """\
 name: till
 services:
   db:
-    image: postgres:17-trixie
+    image: database
     environment:
       POSTGRES_PASSWORD_FILE: /run/secrets/password
       PGDATA: /data/${FOLDER}
@@ -91,6 +91,7 @@ def released(lab, tmp_path_factory):
     admin.write(".env", "FOLDER=admin\nBANNER=open\n")
     release.play(lab.home.inventory, "site.yml")
     stand_ins.load(lab.home, host.name)
+    host.engine("build --tag database -", stdin="FROM postgres:17-trixie\nENV PG_MAJOR=17")  # as the official image
     client = Client("release", release, admin, lab.home.inventory)
     client.type("swarm deploy")
     client.read("echo saved > /files/page")

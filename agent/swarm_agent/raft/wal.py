@@ -173,13 +173,14 @@ class Wal:
         except msgspec.DecodeError as error:
             raise self._corrupt(self._offset, f"the record cannot be decoded: {error}") from None
         if is_last:
-            if torn := data[self._offset :].rstrip(b"\0"):
+            if not _is_unused(data, self._offset):
+                torn = data[self._offset :].rstrip(b"\0")
                 self._file.write(self._offset, bytes(len(torn)))
             self.sync()  # also when intact: a killed process may have left its last record in the page cache
 
     def _check_end(self, data: bytes, offset: int, damage: str, *, is_last: bool) -> None:
         """Raise LogCorrupt unless the unreadable data at `offset` is unused space or an interrupted write."""
-        if not data[offset : offset + 4096].strip(b"\0") and not data[offset:].strip(b"\0"):
+        if _is_unused(data, offset):
             return
         if not is_last:
             raise self._corrupt(offset, f"{damage}, and a later segment exists")
@@ -218,6 +219,11 @@ class Wal:
             f"the log in {self._files.path} is damaged in {_name(self._number)} at byte {offset}: {found}. "
             f"This manager has lost entries that it acknowledged to other managers, so it cannot use this log. {REJOIN}"
         )
+
+
+def _is_unused(data: bytes, offset: int) -> bool:
+    """Whether only zeros follow. A comparison is far faster than `strip`, which looks at one byte at a time."""
+    return data.endswith(bytes(max(0, len(data) - offset)))
 
 
 def _name(number: int) -> str:

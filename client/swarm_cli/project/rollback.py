@@ -17,7 +17,7 @@ from swarm_client.deploy.checks.variables import OLD_VALUE
 from swarm_client.deploy.data import folder_reading, new_volumes
 from swarm_client.deploy.data.backup_plans import advise_data_restore
 from swarm_client.deploy.desired import prefix_service
-from swarm_client.deploy.image.images import is_available
+from swarm_client.deploy.image.images import find_built_services, is_available
 from swarm_client.deploy.image.spares import await_spares
 from swarm_client.deploy.kept import as_deployed
 from swarm_client.deploy.plan.staying import find_staying
@@ -82,7 +82,9 @@ def _roll_back(session: Session, options: argparse.Namespace, output: Output, re
     report.commit, report.restores = entry.commit, entry.number
     kept = as_deployed(stack.client, changing.state, entry)
     is_repair = entry == history.find_last_success(changing.state.history) != changing.state.history[-1]
-    staying = find_staying(changing.state, kept, {}) if is_repair and options.number is None else {}
+    staying: dict[str, str] = {}
+    if is_repair and options.number is None:
+        staying = find_staying(changing.state, kept, {}, find_built_services(stack.client, changing.state))
     state, plan = prepare_rollback(stack.client, changing.state, kept, session.manager.uses_key, staying)
     outcome.plan = plan
     for name, line in zip(staying, describe_staying(staying), strict=True):

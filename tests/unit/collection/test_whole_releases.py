@@ -9,8 +9,10 @@ from swarm_agent.model.objects import Secret, Service
 from swarm_agent.model.times import SECOND
 from swarm_agent.status import releases
 from swarm_agent.status.tracker import OverviewTracker
+from swarm_client.deploy.data import stores
 from swarm_client.deploy.progress import FAILED, READY, Status, Watch
 from swarm_client.deploy.rollout.site import SiteCheck
+from tests.unit.api.kit import HttpEngine
 
 from .test_history import shop  # noqa: F401
 
@@ -115,6 +117,44 @@ async def test_data_and_the_failure_action_decide_what_stays(shop, faults, image
         assert _attempt or ("shop_other is not rolled back, because" in output) == stays
     await shop("rollback 1 --yes")
     assert read_tags(shop) == OLD | {"other": 1}
+
+
+@pytest.fixture
+def engine_has_builds(monkeypatch):
+    """The engine has each of the project's builds, under its tag and under its id."""
+    usual, images = HttpEngine._answer, {}
+
+    async def answer(engine, request, path):
+        name = path.removeprefix("/images/").removesuffix("/json")
+        if name.startswith("swarm-build/"):
+            image_id = f"sha256:{name.partition(':')[2]:0<64}"
+            images[name] = images[image_id] = {"Id": image_id, "RepoTags": [name, "own:1"], "Config": {}}
+        return images.get(name) or await usual(engine, request, path)
+
+    monkeypatch.setattr(HttpEngine, "_answer", answer)
+
+
+@pytest.mark.usefixtures("engine_has_builds")
+@pytest.mark.parametrize("is_interrupted", [False, True])
+@pytest.mark.parametrize(("target", "stays"), [("/uploads", False), ("/var/lib/mysql", True)])
+async def test_a_built_image_with_data_goes_back_unless_it_is_a_database(shop, faults, is_interrupted, target, stays):
+    def built(version):
+        return {"image": "own:1", "build": {"dockerfile_inline": f"FROM web:{version}"}, "volumes": [f"a:{target}"]}
+
+    await release(shop, 1, other=built(1))
+    before = shop.spec("other")
+    faults["web", "web:2"] = KeyboardInterrupt if is_interrupted else FAILED
+    await release(shop, 2, code=130 if is_interrupted else 1, other=built(2))
+    if is_interrupted:
+        await shop("rollback --yes")
+    assert (shop.spec("other") != before) == stays
+
+
+@pytest.mark.parametrize("image", ["shop-{}:latest@sha256:1", "swarm-build/shop:1@sha256:1"])
+@pytest.mark.parametrize("service", ["redis", "web"])
+def test_the_builder_does_not_decide_whether_a_build_is_a_database(image, service):
+    spec = {"Name": f"shop_{service}", "TaskTemplate": {"ContainerSpec": {"Image": image.format(service)}}}
+    assert stores.is_database(spec) == (service == "redis")
 
 
 async def test_a_renamed_database_on_a_new_image_gets_no_second_writer(shop, faults):

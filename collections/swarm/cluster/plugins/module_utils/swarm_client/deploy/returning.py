@@ -123,7 +123,8 @@ class FailedRelease:
     def _explain_staying(self, state: State, former: dict[str, Json], untouched: set[str]) -> dict[str, str]:
         steps, specs = (self.desired.whole or self.desired).steps, collect_specs(state)
         actions = {state.to_full_name(short): step.get("failure_action", "") for short, step in steps.items()}
-        reasons = find_newly_guarded(state, former) | find_staying(state, former, actions)
+        built = {state.to_full_name(short) for short, step in steps.items() if step["build"]}
+        reasons = find_newly_guarded(state, former) | find_staying(state, former, actions, built)
         reasons |= dict.fromkeys(self.foreign, "another client has changed it")
         staying = map(state.to_short_name, reasons)
         needed = collect_reachable(staying, lambda short: parse_dependencies(specs[short]) if short in specs else ())

@@ -23,19 +23,21 @@ _DATABASES = re.compile(
 
 def names_database(image: str, targets: Iterable[str] = ()) -> bool:
     """Return whether an image's name or a mount's target names a well-known database."""
-    repository = "" if image.startswith(BUILDS) else image.partition("@")[0].rpartition("/")[2].partition(":")[0]
+    repository = image.partition("@")[0].rpartition("/")[2].partition(":")[0]
     return any(map(_DATABASES.search, (repository, *targets)))
 
 
 def is_database(spec: Json) -> bool:
     """Return whether a service is a well-known database, also in an image that the project builds."""
     targets = [mount["Target"] for mount in list_mounts(spec) if not mount.get("ReadOnly")]
-    return names_database(read(spec, IMAGE), [it for it in targets if "/run/" not in it])  # a client mounts sockets
+    image = read(spec, IMAGE)
+    name = spec["Name"] if image.startswith(BUILDS) else image  # such a tag says nothing about the service
+    return names_database(name, [it for it in targets if "/run/" not in it])  # a client mounts sockets
 
 
 def is_application(spec: Json, others: Iterable[Json]) -> bool:
-    """Return whether a service runs the project's own code: the project builds its image, or also runs that image
-    as a job or without this data."""
+    """Return whether a service runs the project's own code, because the project also runs its image as a job or
+    without this data."""
     image = read(spec, IMAGE)
     twins = [it for it in others if read(it, IMAGE) == image and it["Name"] != spec["Name"]]
-    return image.startswith(BUILDS) or any(mode_of(it).endswith("-job") or not shares_data(it, spec) for it in twins)
+    return any(mode_of(it).endswith("-job") or not shares_data(it, spec) for it in twins)

@@ -28,7 +28,7 @@ from ...resources.patch import read
 from ...resources.service import IMAGE
 from ...resources.service_values import image_name
 from ..desired import LOCAL, Desired, Options, Recipe
-from ..state import list_folder_images, name_repository
+from ..state import State, list_folder_images, name_repository
 from .build_host import copy_to_manager
 
 Builder = Callable[[str, list[str]], "str | None"]
@@ -67,6 +67,20 @@ def collect_images(services: Iterable[Json], *keys: str) -> set[str]:
 def collect_image_ids(services: Iterable[Json], *keys: str) -> set[str]:
     """Return the ids of the images that `collect_images` finds."""
     return {name.partition("@")[2] for name in collect_images(services, *keys)} - {""}
+
+
+def find_built_services(client: Client, state: State) -> set[str]:
+    """Return the services that run one of their stack's builds, for a caller that lacks the project's files.
+
+    A build under its declared name is known by its second tag, so only the manager that has that tag finds it."""
+
+    def is_built(service: str) -> bool:
+        name, _at, image_id = read(state.services[service]["Spec"], IMAGE).partition("@")
+        image = client.find(f"/images/{image_id}/json") if image_id else None
+        tags = [name, *(read(image, "RepoTags") or ())]
+        return any(tag.startswith(f"{name_repository(state.stack)}:") for tag in tags)
+
+    return {service for service, answer in query_each(is_built, state.services).items() if answer}
 
 
 def choose_reference(own: str, declared: str, image: str, present: str, options: Options) -> str:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Container, Mapping
 
 from ...api.answers import Json
 from ...resources.patch import read
@@ -14,10 +14,14 @@ from ..state import State
 from ..traffic.guards import only_adds_guards
 
 
-def find_staying(state: State, former: dict[str, Json], actions: Mapping[str, str]) -> dict[str, str]:
-    """Return why each such service stays. `former` are the services before the release, and `actions` the values of
-    `failure_action` that the files state. All are by their names in the cluster."""
+def find_staying(
+    state: State, former: dict[str, Json], actions: Mapping[str, str], built: Container[str]
+) -> dict[str, str]:
+    """Return why each such service stays. `former` are the services before the release, `actions` the values of
+    `failure_action` that the files state, and `built` the services whose image the project builds. All are by their
+    names in the cluster."""
     reasons = {}
+    specs = [it["Spec"] for it in state.services.values()]
     for name, service in state.services.items():
         spec, action = service["Spec"], actions.get(name, "")
         if spec == read(former.get(name), "Spec"):
@@ -28,7 +32,7 @@ def find_staying(state: State, former: dict[str, Json], actions: Mapping[str, st
             reason = f"its new image may have converted the data in {source}"
             if stores.is_database(spec):
                 reasons[name] = reason
-            elif not action and not stores.is_application(spec, (it["Spec"] for it in state.services.values())):
+            elif not action and name not in built and not stores.is_application(spec, specs):
                 reasons[name] = f"{reason}; if it never does, write deploy.update_config.failure_action: rollback"
     return reasons
 

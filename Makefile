@@ -96,9 +96,9 @@ durations: $(VENV)/.made ## update tests/durations.json from the last runs of `t
 	$(BIN)/python -m tests.durations
 	@$(BIN)/python -m tests.shares --list
 
-# These tests wait for sockets and timers half of the time, so each core gets two processes.
+# These tests wait now and then for the disk or a program, so they get one process more than the machine has cores.
 lane-unit: $(VENV)/.made
-	$(PYTEST) -n $$((2 * $$(nproc))) --dist worksteal --suite check tests/unit
+	$(PYTEST) -n $$(($$(nproc) + 1)) --dist worksteal --suite check tests/unit
 
 lane-hosts:
 	$(AS_ROOT) $(MAKE) hosts

@@ -9,9 +9,12 @@ from pathlib import Path
 import pytest
 
 from tests import admission, durations, one_library, sharing
-from tests.suites import SUITES, suite_of
+from tests.skipping_clock import CLOCK
+from tests.suites import SUITES, suite_of, suites_in
 
 one_library.install()
+CLOCK.install()
+os.environ["LANGUAGE"] = "C"  # otherwise argparse searches the disk for translations, three times for each verb
 
 # The product treats pipelines differently. A test plays a person's machine unless it sets one of these itself.
 for _sign in ("CI", "JENKINS_URL", "TF_BUILD", "TEAMCITY_VERSION"):
@@ -33,6 +36,16 @@ def pytest_configure(config: pytest.Config) -> None:
         config.pluginmanager.register(Recorder(Path(os.environ["TEST_RESULTS"])))
 
 
+def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
+    """Leave out the files of other suites, which each process would otherwise import."""
+    wanted = config.getoption("--suite")
+    if wanted and collection_path.match("test_*.py"):
+        path = str(collection_path.relative_to(config.rootpath))
+        if suites_in(path, collection_path.read_text()).isdisjoint(wanted):
+            return True
+    return None
+
+
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Function]) -> None:
     wanted = config.getoption("--suite") or SUITES
     config.hook.pytest_deselected(items=[item for item in items if _suite(item) not in wanted])
@@ -46,7 +59,10 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Func
 
 
 def _suite(item: pytest.Function) -> str:
-    return suite_of(item.nodeid, item.fixturenames)
+    suite = suite_of(item.nodeid, item.fixturenames)
+    if suite != suite_of(item.nodeid) and suite not in suites_in(item.nodeid, item.path.read_text()):
+        raise pytest.UsageError(f"no suite would run {item.nodeid}: its file must name the fixture of its engine")
+    return suite
 
 
 class Recorder:

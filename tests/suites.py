@@ -66,3 +66,8 @@ def suite_of(test: str, fixtures: Collection[str] = ()) -> str:
     path = test.partition("::")[0]
     suite = next(suite for pattern, suite in ROWS if fnmatchcase(path, pattern))
     return "test" if suite == "check" and not ENGINE_FIXTURES.isdisjoint(fixtures) else suite
+
+
+def suites_in(path: str, source: str) -> set[str]:
+    """Return the suites that the tests of a file can be in. The file must name the engine's fixtures that it uses."""
+    return {suite_of(path), suite_of(path, [name for name in ENGINE_FIXTURES if name in source])}

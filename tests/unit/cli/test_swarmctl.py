@@ -89,7 +89,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
 def agent(tmp_path):
     path = tmp_path / "a.sock"
     with socketserver.ThreadingUnixStreamServer(str(path), Handler) as server:
-        threading.Thread(target=server.serve_forever, daemon=True).start()
+        threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
         yield path
         server.shutdown()
 

@@ -120,7 +120,7 @@ def host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Host]:
     monkeypatch.setenv("PATH", str(tmp_path / "bin"), prepend=os.pathsep)
     monkeypatch.setattr(swarm_engine, "needed_commands", lambda: PROGRAMS[:4])
     with ThreadingUnixStreamServer(str(tmp_path / "engine.sock"), Engine) as server:
-        Thread(target=server.serve_forever, daemon=True).start()
+        Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
         yield host
         server.shutdown()
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.suites import ROWS, suite_of
+from tests.suites import ROWS, suite_of, suites_in
 from tests.summary import Phase, summary
 
 ROOT = Path(__file__).parents[3]
@@ -30,6 +30,8 @@ def test_a_new_file_is_in_a_suite(path, suite):
 
 def test_an_engine_moves_a_test_to_a_slower_suite():
     assert suite_of("tests/unit/api/test_new.py", fixtures=["tmp_path", "real_door"]) == "test"
+    assert suites_in("tests/unit/api/test_new.py", "def test_it(real_door): ...") == {"check", "test"}
+    assert suites_in("tests/unit/api/test_new.py", "def test_it(door): ...") == {"check"}
 
 
 def test_every_row_matches_a_file():

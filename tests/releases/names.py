@@ -1,6 +1,6 @@
 """Lists the public names of a release. Programs use these names, so every later release must keep them.
 
-    python -m tests.releases.names COMMIT     writes tests/releases/COMMIT.txt
+    python -m tests.releases.names COMMIT     writes COMMIT.txt and samples/COMMIT.gz (stored_samples.py) here
     python -m tests.releases.names            prints the names of this checkout
 
 Each line is a kind and a name, such as `option swarm.cluster.swarm_node labels`. The readers work on the files of any
@@ -10,6 +10,7 @@ release. tests/unit/test_public_names.py compares the lists with this checkout.
 from __future__ import annotations
 
 import ast
+import gzip
 import json
 import os
 import re
@@ -186,7 +187,7 @@ def names_of(tree: Path) -> list[str]:
 
 
 def record(commit: str) -> Path:
-    """Write the list of a commit, and return its path."""
+    """Write the list and the samples of a commit, and return the list's path."""
     with tempfile.TemporaryDirectory() as folder:
         archive = subprocess.check_output(["git", "archive", commit], cwd=ROOT)
         subprocess.run(["tar", "--extract", "--directory", folder], input=archive, check=True)
@@ -194,7 +195,9 @@ def record(commit: str) -> Path:
         install = [sys.executable, "-m", "pip", "install", "--quiet", "--no-compile", "--target", DEPENDENCIES]
         subprocess.run([*install, *needed], cwd=folder, check=True)
         names = names_of(Path(folder))
+        samples = run_in(Path(folder), HERE / "stored_samples.py")
     short = subprocess.check_output(["git", "rev-parse", "--short=8", commit], cwd=ROOT, text=True).strip()
+    (HERE / "samples" / f"{short}.gz").write_bytes(gzip.compress("\n".join(samples).encode(), mtime=0))
     target = HERE / f"{short}.txt"
     target.write_text("\n".join(names) + "\n")
     return target

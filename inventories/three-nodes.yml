@@ -3,7 +3,7 @@
 all:
   vars:
     ansible_user: root                 # or a user with sudo; add -K to the command if sudo needs a password
-    swarm_exact: true                  # deleting a line undoes it; without this, a warning names what stays
+    swarm_exact: true                  # also undo deleted labels and options; without this, a warning names them
     # Optional variables and their defaults. See docs/ansible/variables.md for details.
     # docs/variables.py
     # swarm_engine_packages: {"debian": ["docker.io"], "rhel": ["docker-ce", "docker-ce-cli", "containerd.io"]}

@@ -193,6 +193,15 @@ async def test_a_router_that_does_not_serve_fails_the_module(cluster, module):
     assert (await module("swarm_node", name="second", router=False))["node"]["labels"] == {}
 
 
+@pytest.mark.parametrize("removal", [{"router": False}, {"labels_to_remove": ["swarm.http.router"]}])
+async def test_the_removal_of_a_router_names_the_sites_that_it_served(cluster, module, removal):
+    await module("swarm_service", name="web", image="web", labels={"swarm.http.host": "shop.test"}, wait=False)
+    assert "shop.test" not in warned(await module("swarm_node", name="second", router=True, wait=False))
+    for check in (True, False):
+        assert "shop.test" in warned(await module("swarm_node", name="second", check=check, **removal))
+    assert "shop.test" not in warned(await module("swarm_node", name="second", **removal))
+
+
 async def test_a_project_gets_its_labels_and_secrets(cluster, module):
     async def deploy(password):
         given = {"swarm.http.host": "shop.test", "swarm.backup.repository": "/mnt/b", "swarm.backup.password": "pw"}

@@ -210,6 +210,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resourc
     ROUTER_LABEL,
     describe_router_problem,
     read_routers,
+    warn_of_removed_router,
 )
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.label_rules import Place
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.remedies import advise_verb
@@ -355,6 +356,8 @@ class NodeState(LocalNode):
             self._guard(node)
         if node and self.params["availability"] == "drain":
             availability.check_drain(self.client, node, self.params["drop_writes"], self.warnings)
+        if ROUTER_LABEL in set(spec.get("Labels") or ()) - set(change.wanted.get("Labels") or ()):
+            self.warnings += warn_of_removed_router(self.client, node_summary(node)["hostname"])
         for key, value in change.after.items():
             self.note(f"set {key} of {self.name} to {value}", {key: change.before[key]}, {key: value})
         if change.changed and not self.check:

@@ -53,6 +53,17 @@ def describe_router_problem(router: Json) -> str:
     return "" if router["state"] == "ready" else f"the router on {router['hostname']} is {router['state']}{reason}"
 
 
+def warn_of_removed_router(client: Client, hostname: str) -> list[str]:
+    """Return a warning with the sites that a host stops serving; none if the cluster has no routes."""
+    sites = ", ".join(sorted({route["Host"] for route in read_routes(client)["Routes"]}))
+    if not sites:
+        return []
+    return [
+        f"{hostname} stops being a router, so visitors of its address no longer reach {sites}. "
+        "If this is a mistake, set swarm_router to true for the host."
+    ]
+
+
 def find_floating_problems(client: Client, addresses: list[str]) -> list[str]:
     """Return why these floating addresses do not have one holder each. A good result is rechecked after ELECTION."""
     for pause in (0, ELECTION) if addresses else ():

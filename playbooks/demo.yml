@@ -100,4 +100,6 @@
 
         - name: Show how to reach the demo over HTTPS
           ansible.builtin.debug:
-            msg: curl --cacert {{ demo_root_file | quote }} --resolve demo.test:443:{{ demo_routers[0] }} https://demo.test/
+            msg: |-
+              curl --cacert {{ demo_root_file | quote }} \
+                --resolve demo.test:443:{{ demo_routers[0] }} https://demo.test/

@@ -114,7 +114,8 @@ async def test_data_and_the_failure_action_decide_what_stays(shop, faults, image
     for _attempt in range(2):
         output = await release(shop, 2, code=1, other={"image": f"{image}:2", **other})
         assert read_tags(shop) == OLD | {"other": 2 if stays else 1}
-        assert _attempt or ("shop_other is not rolled back, because" in output) == stays
+        told = "another image than deployment 1: shop_other\n" if _attempt else "shop_other is not rolled back, because"
+        assert (told in output) == ("`swarm rollback 1`" in output) == stays
     await shop("rollback 1 --yes")
     assert read_tags(shop) == OLD | {"other": 1}
 

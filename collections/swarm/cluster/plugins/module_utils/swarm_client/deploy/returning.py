@@ -18,6 +18,7 @@ from ..api.reading import Access
 from ..resources import history
 from ..resources.patch import labels_of, read
 from ..resources.routes import HOST_LABEL
+from ..resources.service import IMAGE
 from ..resources.stack_variables import read_variables
 from ..rules.findings import Consent
 from . import progress
@@ -75,7 +76,8 @@ class FailedRelease:
         good = next((entry for entry in reversed(state.history) if entry.kept), None)
         if good is None or not self.before.services:
             return None
-        former, untouched = self._choose_former_services(as_deployed(client, state, good), state)
+        kept = as_deployed(client, state, good)
+        former, untouched = self._choose_former_services(kept, state)
         reasons = self._explain_staying(state, former, untouched)
         state, plan = prepare_rollback(client, state, former, uses_key, {*untouched, *reasons})
         losses = Consent(consent.words, consent.flags).apply(writes.check_writes(state, plan))
@@ -96,7 +98,9 @@ class FailedRelease:
         ]
         unchanged = [short for short in same if short not in returned and state.find_service(short)]
         report = _describe_return(state, plan, unchanged, reasons)
-        if reasons:
+        if leftovers := [name for name in _list_other_images(former, kept) if name not in reasons]:
+            report.append(f"still on another image than deployment {good.number}: {', '.join(leftovers)}")
+        if reasons or leftovers:
             report.append(f"`swarm rollback {good.number}` returns these services too.")
         if old and (migrations := [it for it in find_newer_jobs(former, state) if it not in self.plan.smoke_tests]):
             report.append(describe_new_schema(migrations, old))
@@ -149,6 +153,12 @@ def plan_proxy_restart(state: State, applied: Plan) -> Plan:
         and state.written.keys().isdisjoint(task["ID"] for task in state.list_tasks(service))
     ]
     return plan_restart(state, names) if names else Plan()
+
+
+def _list_other_images(former: dict[str, Json], kept: dict[str, Json]) -> list[str]:
+    """Return the services that had left the last good deployment's image before this run, as in an earlier attempt."""
+    lasting = [name for name in sorted(former.keys() & kept.keys()) if not progress.runs_once(former[name])]
+    return [name for name in lasting if read(former[name]["Spec"], IMAGE) != read(kept[name]["Spec"], IMAGE)]
 
 
 def _describe_return(state: State, plan: Plan, unchanged: list[str], reasons: dict[str, str]) -> list[str]:

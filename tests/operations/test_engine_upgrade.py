@@ -52,8 +52,9 @@ def test_hosts_are_drained_upgraded_and_reactivated(first: Host, lab: Lab) -> No
     options = ("-e", "swarm_upgrade_drain=true", "-e", f"swarm_upgrade_engine_version={NEWEST}")
     done = play("playbooks/upgrade.yml", *options)
     assert all(version(host).startswith(NEWEST) for host in lab)
-    # Three changes per host: drain, upgrade the engine, activate.
-    assert {name: done.changed[name] for name in lab.hosts} == dict.fromkeys(lab.hosts, 3), done.stdout
+    assert all(host.exec("docker buildx version").out for host in lab)
+    # Four changes per host: drain, upgrade the engine, install the buildx that the new CLI needs, activate.
+    assert {name: done.changed[name] for name in lab.hosts} == dict.fromkeys(lab.hosts, 4), done.stdout
     states = [first.docker("node", "inspect", name).json[0]["Spec"] for name in lab.hosts]
     assert [(state["Availability"], state.get("Labels")) for state in states] == [("active", {})] * 3
     again = play("playbooks/upgrade.yml", *options)

@@ -171,6 +171,6 @@ def test_example(pair, lab):
     shutil.copytree(ROOT / "examples" / "notes", pair.folder)
     pair.write(".env", "DB_PASSWORD=secret\n")
     stand_ins.load(lab.home, pair.manager.name)
-    pair.compose("up", "--wait")
+    pair.compose("up", "--detach")  # the smoke test starts once web is healthy; --wait fails at its exit
     address = pair.compose("port", "web", "8000")
     assert pair.manager.exec(f"curl -sS -d 'buy milk' {address}; curl -sS {address}").out == "saved\nNotes\n- buy milk"

@@ -28,9 +28,10 @@ def manager(lab):
 
 
 @pytest.fixture
-def up(manager, tmp_path):
+def up(manager, tmp_path, tmp_path_factory):
     """`up(services, …)` writes the compose file and deploys it."""
-    variables = deploying.environment(DOCKER_HOST=f"unix://{manager.socket()}", **configure_buildx(tmp_path / "docker"))
+    settings = configure_buildx(tmp_path_factory.mktemp("docker"))  # buildx writes there, so it is not in the context
+    variables = deploying.environment(DOCKER_HOST=f"unix://{manager.socket()}", **settings)
 
     def run(services, *arguments, code=0, **more):
         (tmp_path / "compose.yaml").write_text(json.dumps({"name": "kept", "services": services, **more}))

@@ -219,6 +219,32 @@ def test_an_internal_network_resolves_names_and_is_isolated(lab: Lab, first: Hos
     assert reached(lab, first, "in-front", "hidden", "closed") == []
 
 
+@pytest.mark.row("internal network")
+def test_the_first_lookup_of_a_task_on_an_internal_network_succeeds(first: Host) -> None:
+    eventually(lambda: asks(first, "in-closed", f"hidden:{INSIDE}"))
+    options = "--detach --name once --mode global-job --restart-condition none --network closed --user 1000"
+    first.docker(f"service create {options} alpine nslookup -type=a hidden")
+
+    def read_ends() -> list[str]:
+        words = first.docker("service ps --format {{.CurrentState}} once").out.split()
+        return [word for word in words if word in ("Complete", "Failed")]
+
+    eventually(lambda: len(read_ends()) == 3)
+    assert read_ends() == ["Complete"] * 3
+    first.docker("service rm once")
+
+
+@pytest.mark.row("internal network")
+def test_a_task_on_an_internal_network_gets_the_names_of_a_network_that_it_joins(lab: Lab, first: Host) -> None:
+    host = lab.host("host2")
+    container = task(host, "hidden")
+    host.engine("network", "connect", "own", container)
+    for name in ("plain", "hidden"):
+        eventually(lambda name=name: host.engine("exec", container, "nslookup", "-type=a", name).out)
+    host.engine("network", "disconnect", "own", container)
+    eventually(lambda: asks(host, container, f"hidden:{INSIDE}"), timeout=20)
+
+
 @pytest.mark.row("secrets")
 def test_a_task_reads_its_secret(lab: Lab, first: Host) -> None:
     for name in ("host2", "host3"):

@@ -124,8 +124,12 @@ class Attachments(BackgroundLoop):
     async def changed(self, container_id: str) -> None:
         """Update a container's DNS server after it was connected or disconnected."""
         with contextlib.suppress(EngineError):
-            await container_names.configure_container(await self._engine.inspect(container_id), self._plane.names)
+            await self._configure_dns(await self._engine.inspect(container_id))
         self.wake()
+
+    async def _configure_dns(self, container: Container) -> None:
+        internal = [network.spec.name for network in self.networks if network.spec.internal]
+        await container_names.configure_container(container, self._plane.names, internal)
 
     # --- for the front door ------------------------------------------------------------------------------------------
 
@@ -184,14 +188,14 @@ class Attachments(BackgroundLoop):
         while True:
             with contextlib.suppress(EngineError):
                 async for event in self._engine.events([], *EVENTS):
-                    if event is not None and event.action == "connect":
+                    if event is not None and event.action in ("connect", "disconnect"):
                         await self._connected(event.actor.attributes or {})
                     if self._tasks or self._rows:
                         self.wake()
             await asyncio.sleep(RETRY)
 
     async def _connected(self, event: Mapping[str, str]) -> None:
-        """A task that joins one of the engine's own networks needs the engine's resolver for the names there."""
+        """A task needs the engine's resolver for the names on the engine's own networks, while it is on one."""
         container_id, ours = event.get("container", ""), {network.spec.name for network in self.networks}
         if event.get("name") not in ours and self._plane.names.has_row(container_id):
             await self.changed(container_id)
@@ -208,7 +212,7 @@ class Attachments(BackgroundLoop):
             if self._tasks.get(task_id) is not task:
                 continue  # the leader sent a newer one, which wakes this loop again
             if container is not None:
-                await container_names.configure_container(container, self._plane.names)
+                await self._configure_dns(container)
             ip = ip_of(task.networks_attachments[0].addresses[0])
             if container is None or not any(ip in endpoint.addresses for endpoint in container.endpoints):
                 self._plane.names.forward_to_engine(ip, 0)

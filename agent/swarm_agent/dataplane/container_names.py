@@ -13,18 +13,18 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from functools import partial
 from ipaddress import IPv4Address, IPv4Interface
 from pathlib import Path
 
-from swarm_agent.dataplane.dns.service import ENGINE_RESOLVER, CustomResolvers
+from swarm_agent.dataplane.dns.service import CustomResolvers
 from swarm_agent.model.network.addresses import ip_of, is_ipv4
 from swarm_agent.model.network.rows import EndpointRow, PeerRow
 from swarm_agent.model.objects import Task
 from swarm_agent.model.session import Assignments
 from swarm_agent.system.netlink import socket_inside
-from swarm_agent.system.resolvers import nameservers
+from swarm_agent.system.resolvers import ENGINE_RESOLVER, MARK, nameservers
 from swarm_agent.worker.engine_calls import Container
 from swarm_client.rules.address_choice import is_address
 
@@ -32,7 +32,6 @@ log = logging.getLogger(__name__)
 
 MOST_RESOLVERS = 3  # the engine asks no more than three
 LARGEST_FILE = 64 * 1024  # bytes; a container can write its own resolv.conf, so it may have any size
-MARK = f"# The cluster's DNS; what it does not know, it asks the engine's at {ENGINE_RESOLVER}."
 
 
 class ContainerNames:
@@ -138,9 +137,9 @@ async def configure_task(task: Task, container: Container) -> None:
         )
 
 
-async def configure_container(container: Container, names: ContainerNames) -> None:
+async def configure_container(container: Container, names: ContainerNames, internal: Collection[str] = ()) -> None:
     """Point a running container at this host's DNS while it is on a cluster network, unless it was created with that
-    DNS. Restore the engine's resolver when it leaves the network."""
+    DNS. Restore the engine's resolver when it leaves the network. `internal`: the internal networks' names."""
     addresses = {address for endpoint in container.endpoints for address in endpoint.addresses}
     servers = {address: server for address in sorted(addresses) if (server := names.dns_server(address))}
     was_given = not set(container.host_config.dns or ()).isdisjoint(servers.values())
@@ -150,7 +149,11 @@ async def configure_container(container: Container, names: ContainerNames) -> No
     for address in servers:
         names.forward_to_engine(address, inside)
     if container.state.running and container.resolv_conf_path:
-        await write_resolvers(container, list(servers.values())[:1] if inside else [])
+        first = list(servers.values())[:1]
+        if was_given and all(name in internal for name in container.network_settings.networks or ()):
+            await write_resolvers(container, [*first, ENGINE_RESOLVER])  # worker/resolver_file.py has the reason
+        else:
+            await write_resolvers(container, first if inside else [])
 
 
 async def write_resolvers(container: Container, servers: Sequence[str]) -> None:

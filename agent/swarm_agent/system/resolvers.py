@@ -15,6 +15,9 @@ RESOLV_CONF = Path("/etc/resolv.conf")
 RESOLVED_CONF = Path("/run/systemd/resolve/resolv.conf")  # the servers behind systemd-resolved's 127.0.0.53
 DAEMON_JSON = Path("/etc/docker/daemon.json")
 ENGINE_PID = Path("/run/docker.pid")
+ENGINE_RESOLVER = "127.0.0.11"  # the engine's resolver inside each container on a user-defined network
+MARK = f"# The cluster's DNS; what it does not know, it asks the engine's at {ENGINE_RESOLVER}."
+"""The line by which the agent knows a container's resolv.conf as its own."""
 
 
 class _DaemonOptions(msgspec.Struct):

@@ -30,6 +30,7 @@ from .content import as_volume
 from .files import Confinement, FilesError, MissingDependency, confinement, plan_files
 from .gotemplate import TemplateError
 from .observe import ContainerPhase, ContainerView, view_of
+from .resolver_file import needs_resolver_file, plan_resolver_file
 from .socket_mounts import redirected, wants_agent
 from .task_state import Decision, Step
 from .tracked_task import Interrupted, TrackedTask
@@ -89,6 +90,8 @@ async def _create(tracked: TrackedTask, spec: ContainerSpec, values: Mapping[str
     (image, contents), networks = await tracked.interruptible(_both(_fetch(tracked, spec), _attach_networks(tracked)))
     await host.contents.make(task, contents)
     await _stage(tracked)
+    if needs_resolver_file(task, host.engine.api_version):
+        files += plan_resolver_file(spec, files, host.resolvers(task))
     confined = confinement(await host.engine.info()) if files else Confinement()
     mounts = await asyncio.to_thread(host.files.write, task.id, files, (confined.uid, confined.gid)) if files else []
     try:

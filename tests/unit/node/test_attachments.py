@@ -118,6 +118,7 @@ class Plane:
         self.changed: asyncio.Queue[None] = asyncio.Queue()
         self.inside: dict[str, int] = {}
         self.resolv_conf = ""
+        self.networks = []
 
     async def attach(self, network_id: str) -> str:
         return "open"

@@ -84,6 +84,13 @@ async def test_a_container_that_was_created_with_our_dns_is_not_changed(file: Pa
     assert (text(file), plane.inside) == (ENGINES, {"10.0.1.7": 0})
 
 
+async def test_a_container_asks_this_host_directly_while_it_is_only_on_internal_networks(file: Path) -> None:
+    await configure_container(container(file, "10.0.1.7", dns=("10.0.1.2",)), Plane(), ["net0"])
+    assert nameservers(text(file)) == ["10.0.1.2", "127.0.0.11"]
+    await configure_container(container(file, "10.0.1.7", "172.18.0.2", dns=("10.0.1.2",)), Plane(), ["net0"])
+    assert nameservers(text(file)) == ["127.0.0.11"]
+
+
 async def test_the_file_of_a_stopped_container_is_not_changed(file: Path) -> None:
     plane = Plane()
     await configure_container(container(file, "10.0.1.7", running=False), plane)

@@ -33,7 +33,6 @@ from .zones import Directory, Zone, build
 log = logging.getLogger("swarm.dns")
 
 LOOPBACK = "127.0.0.1"
-ENGINE_RESOLVER = "127.0.0.11"  # the engine's resolver inside each container on a user-defined network
 LOOPBACK_PORT = 7953  # next to gossip's 7946; 5353 is mDNS
 RETRY = 2.0  # seconds between attempts to bind an address that is in use
 

@@ -1,0 +1,40 @@
+"""Plans the /etc/resolv.conf of a task whose engine may not forward its DNS queries. Pure.
+
+The first fix of CVE-2024-29018 stops the engine's resolver from forwarding for a container that is only on internal
+networks. Debian's 20.10 has that fix, and its version does not show it. The agent rewrites the engine's file only after
+the start, which is too late for a migration's first lookup. So such a task gets the file as a mount.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from swarm_agent.model.objects import Task
+from swarm_agent.model.specs import ContainerSpec, DNSConfig
+from swarm_agent.system.resolvers import ENGINE_RESOLVER, MARK
+from swarm_client.rules.folders import clean_path
+
+from .files import PlannedFile
+
+TARGET = "/etc/resolv.conf"
+FORWARDING_API = (1, 45)  # engine 26, which forwards to servers on the container's own networks
+
+
+def needs_resolver_file(task: Task, api_version: tuple[int, int]) -> bool:
+    """Return whether the task is only on internal cluster networks, on an engine that may have the first fix."""
+    networks = [attachment.network for attachment in task.networks_attachments]
+    is_shut_in = bool(networks) and all(network.is_overlay and network.spec.internal for network in networks)
+    return is_shut_in and api_version < FORWARDING_API
+
+
+def plan_resolver_file(spec: ContainerSpec, files: Sequence[PlannedFile], servers: Sequence[str]) -> list[PlannedFile]:
+    """Return the file that names the first of the cluster's `servers`; none if the service brings its own file."""
+    targets = [*(mount.target for mount in spec.mounts), *(file.target for file in files)]
+    if not servers or TARGET in map(clean_path, targets):
+        return []
+    dns = spec.dns_config or DNSConfig()
+    lines = [" ".join(["search", *dns.search])] if dns.search else []
+    has_ndots = any(option.startswith("ndots:") for option in dns.options)
+    lines.append(" ".join(["options", *dns.options, *([] if has_ndots else ["ndots:0"])]))  # as the engine does
+    lines += [MARK, f"nameserver {servers[0]}", f"nameserver {ENGINE_RESOLVER}", ""]
+    return [PlannedFile(TARGET, "\n".join(lines).encode(), uid=0, gid=0, mode=0o644)]

@@ -36,7 +36,7 @@ def test_a_worker_loads_only_these_libraries_and_nothing_that_only_managers_run(
     loaded = set(
         subprocess.run([sys.executable, "-c", SCRIPT], capture_output=True, text=True, check=True).stdout.split()
     )
-    packages = {name.partition(".")[0] for name in loaded}
+    packages = {name.partition(".")[0] for name in loaded} - {"_missing_stdlib_info"}  # of Debian's Python 3.15
     assert packages - sys.stdlib_module_names - {"swarm_agent", "swarm_client"} <= LIBRARIES
     assert {name.split(".")[1] for name in loaded if name.startswith("swarm_client.")} == {"rules"}
     assert not loaded & FOR_MANAGERS

@@ -35,6 +35,8 @@ def forget_warnings() -> None:
     warnings._global_warnings.clear()
     if display := sys.modules.get("ansible.utils.display"):
         display.Display()._warns.clear()
+    if secrets := sys.modules.get("ansible.module_utils._internal._secrets"):
+        secrets._secret_masker.__init__()  # from 2.22 on, it would mask earlier tests' secrets in later warnings
 
 
 def run_module(name: str, arguments: dict[str, Any], check: bool) -> dict[str, Any]:

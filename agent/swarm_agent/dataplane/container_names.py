@@ -159,7 +159,7 @@ async def configure_container(container: Container, names: ContainerNames, inter
 async def write_resolvers(container: Container, servers: Sequence[str]) -> None:
     """Write the DNS servers into the container's resolv.conf. An empty list restores the engine's resolver."""
     try:
-        await asyncio.to_thread(_rewrite, Path(container.resolv_conf_path), servers)
+        await asyncio.to_thread(_rewrite, Path(container.resolver_file), servers)
     except OSError as error:
         log.warning("cannot set the DNS server of container %s: %s", container.name.removeprefix("/"), error)
 

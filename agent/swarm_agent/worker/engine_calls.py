@@ -97,6 +97,11 @@ class NetworkSettings(_Reply, frozen=True):
     networks: dict[str, EndpointSettings] | None = None
 
 
+class MountPoint(_Reply, frozen=True):
+    source: str = ""
+    destination: str = ""
+
+
 class Container(_Reply, frozen=True):
     """The fields of GET /containers/{id}/json that the worker needs."""
 
@@ -110,6 +115,13 @@ class Container(_Reply, frozen=True):
     network_settings: NetworkSettings = NetworkSettings()
     created: str = ""
     log_path: str = ""  # with the driver json-file, once the container has started
+    mounts: list[MountPoint] | None = None
+
+    @property
+    def resolver_file(self) -> str:
+        """The host file behind /etc/resolv.conf. After the engine's restart, `resolv_conf_path` ignores a mount."""
+        mounted = (mount.source for mount in self.mounts or () if mount.destination == "/etc/resolv.conf")
+        return next(mounted, self.resolv_conf_path)
 
     @property
     def endpoints(self) -> list[EndpointSettings]:

@@ -252,9 +252,10 @@ class Bed:
         self.balancer = balancer
         self.encrypted = encrypted
         self.keys: dict[str, str] = {}  # overrides the WireGuard key that a host announces
-        # The prefix keeps different checkouts and the processes of `pytest -n` apart.
+        # The prefix keeps different checkouts, their labs and the processes of `pytest -n` apart.
         worker = os.environ.get("PYTEST_XDIST_WORKER", "")
-        self.prefix = f"swt{zlib.crc32(str(ROOT).encode()) & 0xFFF:03x}{worker}-"
+        lab = str(ROOT) + os.environ.get("LAB_NAME", "")
+        self.prefix = f"swt{zlib.crc32(lab.encode()) & 0xFFF:03x}{worker}-"
         self.folder = tempfile.mkdtemp(prefix="swt")
         self.rows: list[tuple[str, EndpointRow]] = []
         self.containers: dict[str, Host] = {}  # the host of each

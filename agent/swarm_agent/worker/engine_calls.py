@@ -97,7 +97,7 @@ class NetworkSettings(_Reply, frozen=True):
     networks: dict[str, EndpointSettings] | None = None
 
 
-class MountPoint(_Reply, frozen=True):
+class ContainerMount(_Reply, frozen=True):
     source: str = ""
     destination: str = ""
 
@@ -115,7 +115,7 @@ class Container(_Reply, frozen=True):
     network_settings: NetworkSettings = NetworkSettings()
     created: str = ""
     log_path: str = ""  # with the driver json-file, once the container has started
-    mounts: list[MountPoint] | None = None
+    mounts: list[ContainerMount] | None = None
 
     @property
     def resolver_file(self) -> str:

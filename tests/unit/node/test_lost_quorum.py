@@ -196,6 +196,7 @@ async def test_a_recovery_that_ends_before_its_first_transaction_is_repeated(gro
     assert [node.id for node in report.recovery.lost] == [group.ids["h2"]]
 
 
+@pytest.mark.real_time
 async def test_a_worker_takes_over_from_a_state_backup_and_the_only_manager_yields(group, tmp_path):
     await group.form(managers=1, workers=2)
     path, secret = tmp_path / "state", b"a password of some length"

@@ -21,6 +21,7 @@ import msgspec
 
 from swarm_agent.identity.addresses import is_here
 from swarm_agent.network import reconciler as driver
+from swarm_agent.network import saved_tables
 from swarm_agent.network.kernel import wireguard
 from swarm_agent.network.plan.state import EngineNetwork
 from swarm_agent.network.plan.tables import HeldPort, NetworkTables, NetworkUnavailable
@@ -127,7 +128,9 @@ async def main(node_id: str, underlay: str, engine_socket: str = "", memory: str
 
 
 if __name__ == "__main__":
+    patience = int(os.environ.get("PATIENCE", "1"))
     # On an emulated processor, three hosts that check every second would use all the CPU time.
-    driver.CHECK_PERIOD *= max(1.0, int(os.environ.get("PATIENCE", "1")) / 4)
+    driver.CHECK_PERIOD *= max(1.0, patience / 4)
+    saved_tables.SETTLE *= patience  # a test's requests must end before the saved rows expire
     logging.basicConfig(format=f"{sys.argv[1]} %(message)s", level=logging.INFO)
     asyncio.run(main(*sys.argv[1:]))

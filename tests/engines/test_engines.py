@@ -235,6 +235,17 @@ def test_the_first_lookup_of_a_task_on_an_internal_network_succeeds(first: Host)
 
 
 @pytest.mark.row("internal network")
+def test_the_entrypoint_of_a_task_on_an_internal_network_may_change_its_resolv_conf(first: Host) -> None:
+    script = "echo nameserver 127.0.0.9 >> /etc/resolv.conf && exec sleep 1d"
+    options = "--detach --name editor --constraint node.role==manager --network closed --stop-signal KILL"
+    first.docker("service", "create", *options.split(), "alpine", "sh", "-c", script)
+    eventually(lambda: running(first, "editor"))
+    assert "nameserver 127.0.0.9" in first.engine("exec", task(first, "editor"), "cat", "/etc/resolv.conf").out
+    first.docker("service rm editor")
+    eventually(lambda: not first.exec("ls /var/lib/docker/swarm-resolvers", check=False).out)
+
+
+@pytest.mark.row("internal network")
 def test_a_task_on_an_internal_network_gets_the_names_of_a_network_that_it_joins(lab: Lab, first: Host) -> None:
     host = lab.host("host2")
     container = task(host, "hidden")

@@ -177,12 +177,18 @@ def _rewrite(path: Path, servers: Sequence[str]) -> None:
 
 def with_servers(text: str, servers: Sequence[str]) -> str:
     """The resolv.conf text with these DNS servers; an empty list restores the engine's resolver. A file that names
-    neither the engine's resolver nor the cluster's DNS belongs to the user and is not changed."""
+    neither the engine's resolver nor the cluster's DNS belongs to the user and is not changed. Servers that the user
+    has added to the agent's stay."""
     lines = text.splitlines()
-    if MARK not in lines and nameservers(text) != [ENGINE_RESOLVER]:
+    engine_line = f"nameserver {ENGINE_RESOLVER}"
+    new = [MARK, *(f"nameserver {server}" for server in servers)] if servers else [engine_line]
+    if MARK in lines:
+        start = lines.index(MARK)
+        after = lines[start + 1 :]
+        if after and nameservers(after[0]):
+            after = after[2:] if after[1:2] == [engine_line] else after[1:]
+        return "\n".join([*lines[:start], *new, *after, ""])
+    if not servers or nameservers(text) != [ENGINE_RESOLVER]:
         return text
-    if not servers and MARK not in lines:
-        return text
-    kept = [line for line in lines if line != MARK and line.split()[:1] != ["nameserver"]]
-    new = [MARK, *(f"nameserver {server}" for server in servers)] if servers else [f"nameserver {ENGINE_RESOLVER}"]
+    kept = [line for line in lines if line.split()[:1] != ["nameserver"]]
     return "\n".join([*kept, *new, ""])

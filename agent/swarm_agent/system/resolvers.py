@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Sequence
+from ipaddress import ip_address
 from itertools import pairwise
 from pathlib import Path
 
@@ -13,6 +14,7 @@ from swarm_client.rules.address_choice import is_address
 
 RESOLV_CONF = Path("/etc/resolv.conf")
 RESOLVED_CONF = Path("/run/systemd/resolve/resolv.conf")  # the servers behind systemd-resolved's 127.0.0.53
+_RESOLVED_STUB = "127.0.0.53"
 DAEMON_JSON = Path("/etc/docker/daemon.json")
 ENGINE_PID = Path("/run/docker.pid")
 ENGINE_RESOLVER = "127.0.0.11"  # the engine's resolver inside each container on a user-defined network
@@ -20,8 +22,10 @@ MARK = f"# The cluster's DNS; what it does not know, it asks the engine's at {EN
 """The line by which the agent knows a container's resolv.conf as its own."""
 
 
-class _DaemonOptions(msgspec.Struct):
+class _DaemonOptions(msgspec.Struct, rename="kebab"):
     dns: list[str] | None = None
+    dns_search: list[str] | None = None
+    dns_opts: list[str] | None = None
 
 
 def nameservers(text: str) -> list[str]:
@@ -37,16 +41,41 @@ def of_file(path: Path) -> list[str]:
 
 def of_engine(daemon_json: Path = DAEMON_JSON, pid_file: Path = ENGINE_PID) -> list[str]:
     """The engine's option `dns`, from its command line or its configuration file. Its API does not show the option."""
+    return _addresses(_engine_options(daemon_json, pid_file).dns or [])
+
+
+def for_containers() -> list[str]:
+    """The IPv4 servers that a container can ask itself: those of the engine or the host that are not on loopback."""
+    for servers in (of_engine(), of_file(RESOLV_CONF), of_file(RESOLVED_CONF)):
+        addresses = [ip_address(server) for server in servers]
+        if usable := [str(address) for address in addresses if address.version == 4 and not address.is_loopback]:
+            return usable
+    return []
+
+
+def default_search(daemon_json: Path = DAEMON_JSON, pid_file: Path = ENGINE_PID) -> tuple[list[str], list[str]]:
+    """The search domains and the resolver's options that the engine gives a container which sets none."""
+    engine = _engine_options(daemon_json, pid_file)
+    is_resolved = of_file(RESOLV_CONF) == [_RESOLVED_STUB] and RESOLVED_CONF.exists()
+    text = _read(RESOLVED_CONF if is_resolved else RESOLV_CONF).decode(errors="replace")
+    last_lines = {words[0]: words[1:] for line in text.splitlines() if (words := line.partition("#")[0].split())}
+    return engine.dns_search or last_lines.get("search", []), engine.dns_opts or last_lines.get("options", [])
+
+
+def _engine_options(daemon_json: Path, pid_file: Path) -> _DaemonOptions:
     pid = _read(pid_file).strip()
     command = os.fsdecode(_read(Path(f"/proc/{int(pid)}/cmdline"))) if pid.isdigit() else ""
     words = command.replace("=", "\0").split("\0")
-    if given := _values(words, "--dns"):
-        return _addresses([server for value in given for server in value.split(",")])
     path = next(map(Path, reversed(_values(words, "--config-file"))), daemon_json)
     try:
-        return _addresses(msgspec.json.decode(_read(path), type=_DaemonOptions).dns or [])
+        in_file = msgspec.json.decode(_read(path), type=_DaemonOptions)
     except msgspec.DecodeError:  # the file is missing, or the engine would not start with it either
-        return []
+        in_file = _DaemonOptions()
+    return _DaemonOptions(
+        dns=[server for value in _values(words, "--dns") for server in value.split(",")] or in_file.dns,
+        dns_search=_values(words, "--dns-search") or in_file.dns_search,
+        dns_opts=_values(words, "--dns-opt") or in_file.dns_opts,
+    )
 
 
 def _values(words: Sequence[str], flag: str) -> list[str]:

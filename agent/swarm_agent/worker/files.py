@@ -48,6 +48,7 @@ class PlannedFile:
     uid: int
     gid: int
     mode: int
+    read_only: bool = True
 
 
 @dataclass(frozen=True, slots=True)
@@ -131,16 +132,17 @@ def _number(text: str, name: str) -> int:
 
 
 class FileStore:
-    """The folder of all tasks' files. `root` is under the run directory."""
+    """The folder of all tasks' files. `root` is under the run directory, unless the files may be on a disk."""
 
-    def __init__(self, root: Path) -> None:
+    def __init__(self, root: Path, *, in_memory: bool = True) -> None:
         self.root = root
+        self._in_memory = in_memory
 
     def prepare(self) -> None:
         """Create the folder on a memory file system. Raises `FilesError` if it would be on a disk."""
         self.root.mkdir(mode=0o700, parents=True, exist_ok=True)
         self.root.chmod(0o700)
-        if filesystem_of(self.root) in _MEMORY_FILESYSTEMS:
+        if not self._in_memory or filesystem_of(self.root) in _MEMORY_FILESYSTEMS:
             return
         done = subprocess.run(
             ["mount", "-t", "tmpfs", "-o", "nosuid,nodev,mode=0700", "swarm-agent-files", str(self.root)],
@@ -163,8 +165,9 @@ class FileStore:
             path.write_bytes(file.data)
             os.chown(path, root[0] + file.uid, root[1] + file.gid)
             path.chmod(file.mode)
+            options = _EXECUTABLE if file.read_only else None
             mounts.append(
-                Mount(type="bind", source=str(path), target=file.target, read_only=True, bind_options=_EXECUTABLE)
+                Mount(type="bind", source=str(path), target=file.target, read_only=file.read_only, bind_options=options)
             )
         return mounts
 

@@ -3,6 +3,8 @@
 The first fix of CVE-2024-29018 stops the engine's resolver from forwarding for a container that is only on internal
 networks. Debian's 20.10 has that fix, and its version does not show it. The agent rewrites the engine's file only after
 the start, which is too late for a migration's first lookup. So such a task gets the file as a mount.
+
+Entrypoints write to the file. So it is on the engine's disk, like the engine's own file, and not on the secrets' tmpfs.
 """
 
 from __future__ import annotations
@@ -17,6 +19,7 @@ from swarm_client.rules.folders import clean_path
 from .files import PlannedFile
 
 TARGET = "/etc/resolv.conf"
+FOLDER = "swarm-resolvers"  # in the engine's data root
 FORWARDING_API = (1, 45)  # engine 26, which forwards to servers on the container's own networks
 
 
@@ -27,14 +30,22 @@ def needs_resolver_file(task: Task, api_version: tuple[int, int]) -> bool:
     return is_shut_in and api_version < FORWARDING_API
 
 
-def plan_resolver_file(spec: ContainerSpec, files: Sequence[PlannedFile], servers: Sequence[str]) -> list[PlannedFile]:
+def plan_resolver_file(
+    spec: ContainerSpec,
+    files: Sequence[PlannedFile],
+    servers: Sequence[str],
+    default_search: Sequence[str] = (),
+    default_options: Sequence[str] = (),
+) -> list[PlannedFile]:
     """Return the file that names the first of the cluster's `servers`; none if the service brings its own file."""
     targets = [*(mount.target for mount in spec.mounts), *(file.target for file in files)]
     if not servers or TARGET in map(clean_path, targets):
         return []
     dns = spec.dns_config or DNSConfig()
-    lines = [" ".join(["search", *dns.search])] if dns.search else []
-    has_ndots = any(option.startswith("ndots:") for option in dns.options)
-    lines.append(" ".join(["options", *dns.options, *([] if has_ndots else ["ndots:0"])]))  # as the engine does
+    search = [domain for domain in dns.search or default_search if domain != "."]  # "." asks for none
+    options = dns.options or default_options
+    lines = [" ".join(["search", *search])] if search else []
+    has_ndots = any(option.startswith("ndots:") for option in options)
+    lines.append(" ".join(["options", *options, *([] if has_ndots else ["ndots:0"])]))  # as the engine does
     lines += [MARK, f"nameserver {servers[0]}", f"nameserver {ENGINE_RESOLVER}", ""]
-    return [PlannedFile(TARGET, "\n".join(lines).encode(), uid=0, gid=0, mode=0o644)]
+    return [PlannedFile(TARGET, "\n".join(lines).encode(), uid=0, gid=0, mode=0o644, read_only=spec.read_only)]

@@ -18,11 +18,12 @@ from swarm_agent.images.references import image_reference
 from swarm_agent.model.errors import BadRequest, reason_of
 from swarm_agent.model.objects import Network
 from swarm_agent.model.service.extensions import start_within
-from swarm_agent.model.specs import ContainerSpec
+from swarm_agent.model.specs import ContainerSpec, Mount
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.volume.project_folders import content_mounts
 from swarm_agent.system.background import end
 from swarm_agent.system.engine import EngineError, EngineRefusal
+from swarm_agent.system.resolvers import default_search
 from swarm_agent.volumes.errors import VolumeBusy, VolumeError
 
 from . import container_config, owners, start_period, subpaths, task_state, templates
@@ -90,10 +91,15 @@ async def _create(tracked: TrackedTask, spec: ContainerSpec, values: Mapping[str
     (image, contents), networks = await tracked.interruptible(_both(_fetch(tracked, spec), _attach_networks(tracked)))
     await host.contents.make(task, contents)
     await _stage(tracked)
+    planned = {host.files: files}
     if needs_resolver_file(task, host.engine.api_version):
-        files += plan_resolver_file(spec, files, host.resolvers(task))
-    confined = confinement(await host.engine.info()) if files else Confinement()
-    mounts = await asyncio.to_thread(host.files.write, task.id, files, (confined.uid, confined.gid)) if files else []
+        defaults = await asyncio.to_thread(default_search)
+        planned[host.resolver_files] = plan_resolver_file(spec, files, host.resolvers(task), *defaults)
+    stores = [store for store in planned if planned[store]]
+    confined = confinement(await host.engine.info()) if stores else Confinement()
+    mounts: list[Mount] = []
+    for store in stores:
+        mounts += await asyncio.to_thread(store.write, task.id, planned[store], (confined.uid, confined.gid))
     try:
         async with _guard_volumes(tracked, starting=False):
             own = await subpaths.for_engine(host.engine, [as_volume(task, mount) for mount in spec.mounts])
@@ -117,7 +123,8 @@ async def _create(tracked: TrackedTask, spec: ContainerSpec, values: Mapping[str
         for network, endpoint in later.items():
             await host.engine.connect(network, created, endpoint)
         if confined.selinux and (label := (await host.engine.inspect(created)).mount_label):
-            await asyncio.to_thread(host.files.label, task.id, label)
+            for store in stores:
+                await asyncio.to_thread(store.label, task.id, label)
         copies = [await host.contents.folder(task, mount.source) for mount in content_mounts(task.spec)]
         await owners.hand_over(host.engine, created, spec.mounts, copies)
     except (EngineRefusal, VolumeError, OSError):

@@ -87,4 +87,5 @@ async def remove_task(tracked: TrackedTask) -> None:
     if folder_images(tracked.task.spec) or tracked.task.spec.container_spec is None:  # a stray's spec is unknown
         await tracked.host.contents.remove(tracked.task.id)
         await tracked.host.contents.release()
-    await asyncio.to_thread(tracked.host.files.remove, tracked.task.id)
+    for store in (tracked.host.files, tracked.host.resolver_files):
+        await asyncio.to_thread(store.remove, tracked.task.id)

@@ -73,7 +73,8 @@ class RunnerContext:
 
     engine: Engine
     networks: TaskNetworks
-    files: FileStore
+    files: FileStore  # secrets and configs
+    resolver_files: FileStore
     puller: Puller
     contents: ContentCopies
     merged: MergedFolders

@@ -41,6 +41,7 @@ from .log_limit import LogLimit
 from .merged_folders import MergedFolders
 from .observe import ENGINE_LOST, STOPPED, ContainerPhase, describe
 from .pull import Puller
+from .resolver_file import FOLDER as RESOLVERS
 from .runner import PendingWork, Runner
 from .samples import DATA_ROOT
 from .statefile import StateFile
@@ -90,6 +91,7 @@ class Worker:
             engine=self.engine,
             networks=self.networks,
             files=FileStore(self.run_dir / "tasks"),
+            resolver_files=FileStore(self.state_dir / RESOLVERS, in_memory=False),  # until `describe` knows better
             puller=Puller(self.engine, self.images, time.monotonic),
             contents=self.contents,
             merged=MergedFolders(self.engine, self.contents),
@@ -167,7 +169,8 @@ class Worker:
                 log.warning("cannot stop %d tasks; their containers may remain on this host", len(late))
         await self.stop()
         self._runners.clear()
-        await asyncio.to_thread(self._host.files.remove_all)
+        for store in (self._host.files, self._host.resolver_files):
+            await asyncio.to_thread(store.remove_all)
         await asyncio.to_thread(self._file.path.unlink, missing_ok=True)
 
     async def shut_down(self) -> None:
@@ -237,6 +240,7 @@ class Worker:
                 info = await self.engine.info()
                 self._data_root = Path(info.get("DockerRootDir") or DATA_ROOT)
                 self.knows_data_root = True
+                self._host.resolver_files = FileStore(self._data_root / RESOLVERS, in_memory=False)
                 self._described = describe(info, await self.engine.plugins())
         except EngineError as error:
             log.warning("cannot read the engine's description of this host: %s", error)
@@ -335,9 +339,10 @@ class Worker:
 
     async def _discard_files(self) -> None:
         """Remove files that a crash left behind. Runs once, after the first complete assignment."""
-        for task_id in await asyncio.to_thread(self._host.files.tasks):
-            if task_id not in self._runners:
-                await asyncio.to_thread(self._host.files.remove, task_id)
+        for store in (self._host.files, self._host.resolver_files):
+            for task_id in await asyncio.to_thread(store.tasks):
+                if task_id not in self._runners:
+                    await asyncio.to_thread(store.remove, task_id)
 
     # --- the engine ---------------------------------------------------------------------------------------------------
 

@@ -107,6 +107,13 @@ def test_a_file_that_the_user_wrote_stays(written: str) -> None:
     assert with_servers(written, ["10.0.1.2"]) == written
 
 
+@pytest.mark.parametrize("before", [["10.0.1.2"], ["10.0.1.2", "127.0.0.11"]])
+def test_servers_that_the_user_has_added_stay(before: list[str]) -> None:
+    edited = f"nameserver 127.0.0.1\n{with_servers(ENGINES, before)}nameserver 9.9.9.9\n"
+    assert with_servers(edited, before) == edited
+    assert nameservers(with_servers(edited, [])) == ["127.0.0.1", "127.0.0.11", "9.9.9.9"]
+
+
 def task(*networks: str) -> Task:
     specs = [NetworkSpec(name=name, ingress=name == "ingress") for name in networks]
     return Task(networks_attachments=[NetworkAttachment(network=Network(spec=spec)) for spec in specs])

@@ -107,6 +107,7 @@ OTHERS = {
         Row("swarm.volumes", "`abandon` lets you remove the node although it owns volumes", "reference/volumes"),
     ],
     INTERNAL: [
+        Row("swarm.agent.dns", "on a plain container: the DNS servers that the agent gave it", "design/dns"),
         Row("swarm.agent.reboot", "on a node's engine: why the host needs a reboot", "reference/reboots"),
         Row("swarm.agent.version", "on a node's engine: the agent's version", "reference/compatibility"),
         Row("swarm.cluster.content", "on a secret or config: a hash of its content", "ansible/modules"),

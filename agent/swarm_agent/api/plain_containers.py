@@ -14,6 +14,7 @@ from typing import Any
 import msgspec
 from msgspec.structs import replace
 
+from swarm_agent.dataplane import given_dns
 from swarm_agent.dataplane.attachments import Attachments, ReservedEndpoint
 from swarm_agent.manager.control import labels
 from swarm_agent.model.base import read_json
@@ -92,6 +93,7 @@ async def _create_attached(attachments: Attachments, context: LocalContext) -> R
                 host["NetworkMode"] = attachment.engine_network
             if not host.get("Dns") and attachment.resolvers:
                 host["Dns"] = list(attachment.resolvers)
+                body["Labels"] = {**(body.get("Labels") or {}), given_dns.LABEL: ",".join(attachment.resolvers)}
         body["HostConfig"] = host
         body["NetworkingConfig"] = {**networking, "EndpointsConfig": endpoints}
         reply = await context.forward(body=body)

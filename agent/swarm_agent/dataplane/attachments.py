@@ -38,7 +38,7 @@ from swarm_agent.system.background import end, spawn
 from swarm_agent.system.engine import EngineError, suppress_refusal
 from swarm_agent.worker.engine_calls import Container, Engine
 
-from . import container_names
+from . import container_names, given_dns
 from .data_plane import DataPlane
 
 log = logging.getLogger(__name__)
@@ -82,6 +82,7 @@ class Attachments(BackgroundLoop):
         self._pending: set[str] = set()  # requested attachments, until the leader sends their container id
         self.steady = asyncio.Lock()  # held while a container is inspected; see api/plain_containers.py
         self._running: set[asyncio.Task[None]] = set()
+        self._redirects = given_dns.Redirects()
 
     @property
     def networks(self) -> Sequence[Network]:
@@ -129,6 +130,7 @@ class Attachments(BackgroundLoop):
 
     async def _configure_dns(self, container: Container) -> None:
         internal = [network.spec.name for network in self.networks if network.spec.internal]
+        await self._redirects.update(container, self._plane.names.dns_server)
         await container_names.configure_container(container, self._plane.names, internal)
 
     # --- for the front door ------------------------------------------------------------------------------------------
@@ -188,11 +190,22 @@ class Attachments(BackgroundLoop):
         while True:
             with contextlib.suppress(EngineError):
                 async for event in self._engine.events([], *EVENTS):
-                    if event is not None and event.action in ("connect", "disconnect"):
+                    if event is None:
+                        listed = await self._engine.list_containers([given_dns.LABEL])
+                        await self._redirect(*(container.id for container in listed))
+                    elif event.action in ("connect", "disconnect"):
                         await self._connected(event.actor.attributes or {})
+                    elif event.action in ("start", "die") and given_dns.LABEL in (event.actor.attributes or {}):
+                        await self._redirect(event.actor.id)
                     if self._tasks or self._rows:
                         self.wake()
             await asyncio.sleep(RETRY)
+
+    async def _redirect(self, *container_ids: str) -> None:
+        """A container that has left all cluster networks has no attachment, so `reconcile` does not see it."""
+        for container_id in container_ids:
+            with suppress_refusal(404):
+                await self._redirects.update(await self._engine.inspect(container_id), self._plane.names.dns_server)
 
     async def _connected(self, event: Mapping[str, str]) -> None:
         """A task needs the engine's resolver for the names on the engine's own networks, while it is on one."""

@@ -71,6 +71,7 @@ class EndpointSettings(_Reply, frozen=True):
     """A container's endpoint on a network: its addresses while it runs, and the address that was configured for it."""
 
     ip_address: str = msgspec.field(default="", name="IPAddress")
+    prefix_length: int = msgspec.field(default=0, name="IPPrefixLen")
     mac_address: str = ""
     gateway: str = ""
     ipam_config: EndpointAddresses | None = msgspec.field(default=None, name="IPAMConfig")

@@ -7,6 +7,7 @@ rules only when the nftables generation changes. Blocking; runs in a worker thre
 
 from __future__ import annotations
 
+import os
 import subprocess
 from contextlib import suppress
 from functools import cache
@@ -160,6 +161,16 @@ def _reread(operation: Restore, before: Printed) -> Printed:
     for chain in operation.removed:
         printed.pop((operation.table, chain), None)
     return printed
+
+
+def restore_inside(pid: int, operation: Restore) -> None:
+    """Run a transaction in a process's network namespace. Raises OSError, also if that is our own namespace."""
+    namespace = f"/proc/{pid}/ns/net"
+    if os.path.samefile(namespace, "/proc/self/ns/net"):
+        raise OSError(f"process {pid} has no network namespace of its own")
+    enter = ("nsenter", f"--net={namespace}")
+    printed = parse_save(_run(*enter, "iptables-save"))
+    _run(*enter, "iptables-restore", "-w", "5", "--noflush", text=restore_text(operation, printed))
 
 
 def refusal(rules: str, family: str = "") -> str:

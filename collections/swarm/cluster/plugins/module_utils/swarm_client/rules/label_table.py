@@ -94,6 +94,7 @@ _ROWS = (
     *_make_internal_rows(Place.SERVICE, 7, "swarm.volumes.beside"),
     *_make_internal_rows(Place.MOUNT, 1, "swarm.volumes.folder", "swarm.volumes.path", "swarm.volumes.owner"),
     *_make_internal_rows(Place.MOUNT, 5, "swarm.volumes.files", "swarm.volumes.files.order"),
+    *_make_internal_rows(Place.CONTAINER, 1, "swarm.agent.dns"),
     *_make_internal_rows(Place.NODE, 1, "swarm.cluster.upgrade"),
     *_make_internal_rows(Place.NODE, 5, "swarm.cluster.reboot"),
     *_make_internal_rows(Place.CLUSTER, 1, "swarm.cluster.restore"),  # a state of any level may be restored

@@ -387,8 +387,10 @@ def _wait_ready(home: Home, name: str, address: str) -> None:
     def systemd() -> str:
         return attempt(command_in(home, name, ["systemctl", "is-system-running"])).stdout.strip() or "unknown"
 
-    # Ask sshd first, because a command on the host takes a hundred times as much processor time.
-    while not (_greets(address, 22) and systemd() in ("running", "degraded")):
+    # Ask sshd first, because a command on the host takes a hundred times as much processor time. Ask only until it
+    # answers: OpenSSH 9.8 refuses an address for a while after many connections without a login.
+    has_greeted = False
+    while not ((has_greeted := has_greeted or _greets(address, 22)) and systemd() in ("running", "degraded")):
         if time.monotonic() > deadline:
             jobs = attempt(command_in(home, name, ["systemctl", "list-jobs", "--no-pager"])).stdout.strip()
             logs = docker_attempt("logs", "--tail", "5", container_name(home.identity, name))

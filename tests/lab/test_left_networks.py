@@ -60,14 +60,26 @@ def finds(host, name):
 
 @pytest.mark.parametrize(
     ("networks", "names"),
-    [(["next"], ["web"]), (["next", "local"], ["web", "pal"]), (["local"], ["pal"]), (["bridge"], [])],
-    ids=["cluster", "both", "local", "bridge"],
+    [
+        pytest.param(["next"], ["web"], id="cluster"),
+        pytest.param(["next", "local"], ["web", "pal"], id="cluster and local"),
+        pytest.param(["closed", "local"], ["web", "pal"], id="internal and local"),
+        pytest.param(["closed", "next"], ["web"], id="internal and cluster"),
+        pytest.param(["local"], ["pal"], id="local"),
+        pytest.param(["bridge"], [], id="bridge"),
+    ],
 )
 def test_a_container_resolves_names_after_it_has_left_its_first_network(host, moved, networks, names):
     moved(*networks)
     eventually(lambda: all(finds(host, name) for name in ("one.test", *names)))
     host.docker("restart -t 0 box")
     eventually(lambda: all(finds(host, name) for name in ("two.test", *names)))
+
+
+def test_the_engines_resolver_knows_the_names_of_the_new_network(host, moved):
+    """nginx asks the server that its `resolver` names."""
+    moved("next")
+    eventually(lambda: "Name:" in host.docker("exec box nslookup -type=a web 127.0.0.11", check=False).out)
 
 
 def test_a_container_may_leave_before_it_joins_another_network(host, moved):

@@ -83,6 +83,7 @@ class Attachments(BackgroundLoop):
         self.steady = asyncio.Lock()  # held while a container is inspected; see api/plain_containers.py
         self._running: set[asyncio.Task[None]] = set()
         self._redirects = given_dns.Redirects()
+        self._assigned = asyncio.Event()  # from then on, this host's addresses on its networks are known
 
     @property
     def networks(self) -> Sequence[Network]:
@@ -115,6 +116,7 @@ class Attachments(BackgroundLoop):
 
     def assign(self, message: Assignments) -> Assignments:
         """Extract the attachment tasks from the message. Returns the rest, for the worker."""
+        self._assigned.set()
         own = [task for task in message.tasks if is_attachment(task)]
         message.apply_to(self._tasks, {task.id: task for task in own})
         self._pending -= {task.id for task in own if _container_id(task)}
@@ -130,8 +132,8 @@ class Attachments(BackgroundLoop):
 
     async def _configure_dns(self, container: Container) -> None:
         internal = [network.spec.name for network in self.networks if network.spec.internal]
-        await self._redirects.update(container, self._plane.names.dns_server)
-        await container_names.configure_container(container, self._plane.names, internal)
+        is_redirected = await self._redirects.update(container, self._plane.names.dns_server)
+        await container_names.configure_container(container, self._plane.names, internal, is_redirected=is_redirected)
 
     # --- for the front door ------------------------------------------------------------------------------------------
 
@@ -187,6 +189,7 @@ class Attachments(BackgroundLoop):
 
     async def _watch(self) -> None:
         """Wake the reconcile loop after each event that can change an attachment."""
+        await self._assigned.wait()
         while True:
             with contextlib.suppress(EngineError):
                 async for event in self._engine.events([], *EVENTS):

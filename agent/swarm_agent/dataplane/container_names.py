@@ -24,7 +24,7 @@ from swarm_agent.model.network.rows import EndpointRow, PeerRow
 from swarm_agent.model.objects import Task
 from swarm_agent.model.session import Assignments
 from swarm_agent.system.netlink import socket_inside
-from swarm_agent.system.resolvers import ENGINE_RESOLVER, MARK, nameservers
+from swarm_agent.system.resolvers import ENGINE_RESOLVER, MARK, default_search, direct_servers, nameservers, sets_ndots
 from swarm_agent.worker.engine_calls import Container
 from swarm_client.rules.address_choice import is_address
 
@@ -132,17 +132,26 @@ async def configure_task(task: Task, container: Container) -> None:
     overlays = [one for one in task.networks_attachments if one.network.is_overlay]
     given = container.host_config.dns
     if container.state.running and given and not all(one.network.spec.ingress for one in overlays):
-        await write_resolvers(
-            container, [given[0], ENGINE_RESOLVER] if len(container.endpoints) == len(overlays) else []
-        )
+        servers = direct_servers(given, await _resolver_options(container))
+        await write_resolvers(container, servers if len(container.endpoints) == len(overlays) else [])
 
 
-async def configure_container(container: Container, names: ContainerNames, internal: Collection[str] = ()) -> None:
+async def _resolver_options(container: Container) -> list[str]:
+    return container.host_config.dns_options or (await asyncio.to_thread(default_search))[1]
+
+
+async def configure_container(
+    container: Container, names: ContainerNames, internal: Collection[str] = (), *, is_redirected: bool = False
+) -> None:
     """Point a running container at this host's DNS while it is on a cluster network, unless it was created with that
-    DNS. Restore the engine's resolver when it leaves the network. `internal`: the internal networks' names."""
+    DNS. Restore the engine's resolver when it leaves the network. `internal`: the internal networks' names.
+    `is_redirected`: the servers that it was created with lead to this host's DNS; see given_dns.py."""
     addresses = {address for endpoint in container.endpoints for address in endpoint.addresses}
     servers = {address: server for address in sorted(addresses) if (server := names.dns_server(address))}
-    was_given = not set(container.host_config.dns or ()).isdisjoint(servers.values())
+    given = container.host_config.dns or []
+    if is_redirected:
+        given = list(servers.values())[:1]
+    was_given = not set(given).isdisjoint(servers.values())
     inside = container.state.pid if container.state.running and not was_given else 0
     local = [endpoint for endpoint in container.endpoints if servers.keys().isdisjoint(endpoint.addresses)]
     names.set_way_out(container.id, bool(servers) and any(endpoint.gateway for endpoint in local))
@@ -150,8 +159,10 @@ async def configure_container(container: Container, names: ContainerNames, inter
         names.forward_to_engine(address, inside)
     if container.state.running and container.resolv_conf_path:
         first = list(servers.values())[:1]
-        if was_given and all(name in internal for name in container.network_settings.networks or ()):
-            await write_resolvers(container, [*first, ENGINE_RESOLVER])  # worker/resolver_file.py has the reason
+        options = await _resolver_options(container)
+        is_shut_in = all(name in internal for name in container.network_settings.networks or ())
+        if was_given and not local and (is_shut_in or sets_ndots(options)):  # worker/resolver_file.py has the reasons
+            await write_resolvers(container, direct_servers([*first, *given[1:]], options))
         else:
             await write_resolvers(container, first if inside else [])
 
@@ -159,26 +170,26 @@ async def configure_container(container: Container, names: ContainerNames, inter
 async def write_resolvers(container: Container, servers: Sequence[str]) -> None:
     """Write the DNS servers into the container's resolv.conf. An empty list restores the engine's resolver."""
     try:
-        await asyncio.to_thread(_rewrite, Path(container.resolver_file), servers)
+        await asyncio.to_thread(_rewrite, Path(container.resolver_file), servers, container.host_config.dns or ())
     except OSError as error:
         log.warning("cannot set the DNS server of container %s: %s", container.name.removeprefix("/"), error)
 
 
-def _rewrite(path: Path, servers: Sequence[str]) -> None:
+def _rewrite(path: Path, servers: Sequence[str], given: Sequence[str]) -> None:
     """Write in place, because the container has this file mounted."""
     with path.open("r+b", buffering=0) as file:
         old = file.read(LARGEST_FILE)
-        new = with_servers(old.decode(errors="surrogateescape"), servers).encode(errors="surrogateescape")
+        new = with_servers(old.decode(errors="surrogateescape"), servers, given).encode(errors="surrogateescape")
         if new != old and len(old) < LARGEST_FILE:
             file.seek(0)
             file.write(new.ljust(len(old), b"\n"))  # one write, so that nobody reads half of it
             file.truncate(len(new))
 
 
-def with_servers(text: str, servers: Sequence[str]) -> str:
+def with_servers(text: str, servers: Sequence[str], given: Sequence[str] = ()) -> str:
     """The resolv.conf text with these DNS servers; an empty list restores the engine's resolver. A file that names
     neither the engine's resolver nor the cluster's DNS belongs to the user and is not changed. Servers that the user
-    has added to the agent's stay."""
+    has added to the agent's stay. `given`: the container's DNS servers, which the agent may have written second."""
     lines = text.splitlines()
     engine_line = f"nameserver {ENGINE_RESOLVER}"
     new = [MARK, *(f"nameserver {server}" for server in servers)] if servers else [engine_line]
@@ -186,7 +197,8 @@ def with_servers(text: str, servers: Sequence[str]) -> str:
         start = lines.index(MARK)
         after = lines[start + 1 :]
         if after and nameservers(after[0]):
-            after = after[2:] if after[1:2] == [engine_line] else after[1:]
+            own_lines = {f"nameserver {server}" for server in (ENGINE_RESOLVER, *given, *servers)}
+            after = after[2:] if own_lines.intersection(after[1:2]) else after[1:]
         return "\n".join([*lines[:start], *new, *after, ""])
     if not servers or nameservers(text) != [ENGINE_RESOLVER]:
         return text

@@ -1,8 +1,9 @@
-"""Keeps outside names working in a plain container that has left the cluster network it was created on.
+"""Keeps DNS working in a plain container that has left the cluster network it was created on.
 
 Such a container was created with that network's DNS servers, and the engine cannot change them. Nothing answers at
 those addresses once the container has left. So NAT rules in the container's own network namespace lead its queries to
-the host's resolvers. The namespace is new at each start, so the rules must be written again.
+this host's DNS on another cluster network, or to the host's resolvers if it is on none. The namespace is new at each
+start, so the rules must be written again.
 """
 
 from __future__ import annotations
@@ -61,25 +62,28 @@ class Redirects:
     """Writes the rules of the containers that need them, and removes them when a container returns."""
 
     def __init__(self) -> None:
-        self._written: dict[str, int] = {}  # container id → its process, whose namespace has the rules
+        self._written: dict[str, tuple[int, Restore]] = {}  # container id → its process and that namespace's rules
         self._writing = asyncio.Lock()
 
-    async def update(self, container: Container, dns_server: Callable[[str], str]) -> None:
-        pid, name = container.state.pid, container.name.removeprefix("/")
-        lost = lost_servers(container, dns_server)
+    async def update(self, container: Container, dns_server: Callable[[str], str]) -> bool:
+        """Bring the container's rules up to date. Returns whether it has any."""
         async with self._writing:
-            has_rules = self._written.pop(container.id, None) == pid
-            if not pid:
-                return
-            if lost:
-                self._written[container.id] = pid
-            if has_rules == bool(lost):
-                return
-            upstreams = await asyncio.to_thread(resolvers.for_containers)
+            pid, name = container.state.pid, container.name.removeprefix("/")
+            lost = lost_servers(container, dns_server)
+            written = self._written.pop(container.id, None)
+            if not pid or not (lost or written):
+                return False
+            own = sorted(filter(None, (dns_server(endpoint.ip_address) for endpoint in container.endpoints)))
+            upstreams = own or await asyncio.to_thread(resolvers.for_containers)
             if lost and not upstreams:
                 log.warning("container %s cannot resolve outside names until it is created again", name)
-            try:
-                await asyncio.to_thread(restore_inside, pid, plan_rules(lost, upstreams))
-            except OSError as error:
-                log.warning("cannot redirect the DNS queries of container %s: %s", name, error)
-                self._written.pop(container.id, None)
+            rules = plan_rules(lost, upstreams)
+            if written != (pid, rules):
+                try:
+                    await asyncio.to_thread(restore_inside, pid, rules)
+                except OSError as error:
+                    log.warning("cannot redirect the DNS queries of container %s: %s", name, error)
+                    return False
+            if lost:
+                self._written[container.id] = (pid, rules)
+            return bool(lost)

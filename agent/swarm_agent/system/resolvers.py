@@ -62,6 +62,18 @@ def default_search(daemon_json: Path = DAEMON_JSON, pid_file: Path = ENGINE_PID)
     return engine.dns_search or last_lines.get("search", []), engine.dns_opts or last_lines.get("options", [])
 
 
+def sets_ndots(options: Sequence[str]) -> bool:
+    """Whether the options have `ndots`. The engine's resolver then gives an empty answer for a name without a dot,
+    such as a service's, instead of forwarding the query."""
+    return any(option.startswith("ndots:") for option in options)
+
+
+def direct_servers(given: Sequence[str], options: Sequence[str]) -> list[str]:
+    """The servers of a container that asks this host's DNS first, and another while the agent is down. musl asks both
+    at once and takes the first answer, so the second must not be an engine that gives empty answers."""
+    return list(given[:2]) if sets_ndots(options) else [given[0], ENGINE_RESOLVER]
+
+
 def _engine_options(daemon_json: Path, pid_file: Path) -> _DaemonOptions:
     pid = _read(pid_file).strip()
     command = os.fsdecode(_read(Path(f"/proc/{int(pid)}/cmdline"))) if pid.isdigit() else ""

@@ -90,6 +90,7 @@ class LogConfig(_Reply, frozen=True):
 
 class HostConfig(_Reply, frozen=True):
     dns: list[str] | None = None
+    dns_options: list[str] | None = None
     log_config: LogConfig = LogConfig()
 
 

@@ -148,6 +148,7 @@ async def test_the_engine_gets_the_local_network_name_and_the_allocated_address(
     assert path == "/containers/create"
     assert sent == {
         "Image": "alpine",
+        "Labels": {"swarm.agent.dns": "10.0.1.2"},
         "MacAddress": "02:42:0a:00:01:07",
         "HostConfig": {"NetworkMode": "net-here", "Memory": 1 << 40, "Dns": ["10.0.1.2"]},
         "NetworkingConfig": {

@@ -49,7 +49,7 @@ def container(file: Path, *addresses: str, dns: tuple[str, ...] = (), running: b
     told = {
         "Id": "c",
         "State": {"Running": running, "Pid": 7 if running else 0},
-        "HostConfig": {"Dns": list(dns)},
+        "HostConfig": {"Dns": list(dns), "DnsOptions": ["edns0"]},
         "ResolvConfPath": str(file),
         "NetworkSettings": {"Networks": networks},
     }

@@ -219,11 +219,19 @@ def test_an_internal_network_resolves_names_and_is_isolated(lab: Lab, first: Hos
     assert reached(lab, first, "in-front", "hidden", "closed") == []
 
 
-@pytest.mark.row("internal network")
-def test_the_first_lookup_of_a_task_on_an_internal_network_succeeds(first: Host) -> None:
+@pytest.mark.parametrize(
+    ("network", "service"),
+    [
+        pytest.param("closed", "hidden", marks=pytest.mark.row("internal network")),
+        pytest.param("front --dns-option ndots:2", "web", marks=pytest.mark.row("names and VIPs")),
+    ],
+)
+def test_the_first_lookup_of_a_task_succeeds_where_the_engine_does_not_forward(
+    first: Host, network: str, service: str
+) -> None:
     eventually(lambda: asks(first, "in-closed", f"hidden:{INSIDE}"))
-    options = "--detach --name once --mode global-job --restart-condition none --network closed --user 1000"
-    first.docker(f"service create {options} alpine nslookup -type=a hidden")
+    options = f"--detach --name once --mode global-job --restart-condition none --network {network} --user 1000"
+    first.docker(f"service create {options} whoami python3 -c 'import socket; socket.gethostbyname(\"{service}\")'")
 
     def read_ends() -> list[str]:
         words = first.docker("service ps --format {{.CurrentState}} once").out.split()
@@ -232,6 +240,13 @@ def test_the_first_lookup_of_a_task_on_an_internal_network_succeeds(first: Host)
     eventually(lambda: len(read_ends()) == 3)
     assert read_ends() == ["Complete"] * 3
     first.docker("service rm once")
+
+
+@pytest.mark.row("names and VIPs")
+def test_a_plain_container_with_the_option_ndots_resolves_services(first: Host) -> None:
+    first.docker("run -d --name dotted --network front --dns-option ndots:2 alpine sleep 1d")
+    eventually(lambda: "Name:" in first.docker("exec dotted nslookup -type=a web", check=False).out)
+    first.docker("rm -f dotted")
 
 
 @pytest.mark.row("internal network")

@@ -3,6 +3,7 @@
 The first fix of CVE-2024-29018 stops the engine's resolver from forwarding for a container that is only on internal
 networks. Debian's 20.10 has that fix, and its version does not show it. The agent rewrites the engine's file only after
 the start, which is too late for a migration's first lookup. So such a task gets the file as a mount.
+So does a task with the option `ndots`, for which no engine forwards the names of services.
 
 Entrypoints write to the file. So it is on the engine's disk, like the engine's own file, and not on the secrets' tmpfs.
 """
@@ -13,7 +14,7 @@ from collections.abc import Sequence
 
 from swarm_agent.model.objects import Task
 from swarm_agent.model.specs import ContainerSpec, DNSConfig
-from swarm_agent.system.resolvers import ENGINE_RESOLVER, MARK
+from swarm_agent.system.resolvers import MARK, direct_servers, sets_ndots
 from swarm_client.rules.folders import clean_path
 
 from .files import PlannedFile
@@ -23,11 +24,14 @@ FOLDER = "swarm-resolvers"  # in the engine's data root
 FORWARDING_API = (1, 45)  # engine 26, which forwards to servers on the container's own networks
 
 
-def needs_resolver_file(task: Task, api_version: tuple[int, int]) -> bool:
-    """Return whether the task is only on internal cluster networks, on an engine that may have the first fix."""
+def needs_resolver_file(task: Task, api_version: tuple[int, int], default_options: Sequence[str] = ()) -> bool:
+    """Return whether the task is only on cluster networks, and its engine may not forward their names."""
     networks = [attachment.network for attachment in task.networks_attachments]
-    is_shut_in = bool(networks) and all(network.is_overlay and network.spec.internal for network in networks)
-    return is_shut_in and api_version < FORWARDING_API
+    if not networks or not all(network.is_overlay for network in networks):
+        return False
+    is_shut_in = all(network.spec.internal for network in networks)
+    dns = task.spec.container.dns_config or DNSConfig()
+    return sets_ndots(dns.options or default_options) or (is_shut_in and api_version < FORWARDING_API)
 
 
 def plan_resolver_file(
@@ -45,7 +49,6 @@ def plan_resolver_file(
     search = [domain for domain in dns.search or default_search if domain != "."]  # "." asks for none
     options = dns.options or default_options
     lines = [" ".join(["search", *search])] if search else []
-    has_ndots = any(option.startswith("ndots:") for option in options)
-    lines.append(" ".join(["options", *options, *([] if has_ndots else ["ndots:0"])]))  # as the engine does
-    lines += [MARK, f"nameserver {servers[0]}", f"nameserver {ENGINE_RESOLVER}", ""]
+    lines.append(" ".join(["options", *options, *([] if sets_ndots(options) else ["ndots:0"])]))  # as the engine does
+    lines += [MARK, *(f"nameserver {server}" for server in direct_servers(servers, options)), ""]
     return [PlannedFile(TARGET, "\n".join(lines).encode(), uid=0, gid=0, mode=0o644, read_only=spec.read_only)]

@@ -92,9 +92,9 @@ async def _create(tracked: TrackedTask, spec: ContainerSpec, values: Mapping[str
     await host.contents.make(task, contents)
     await _stage(tracked)
     planned = {host.files: files}
-    if needs_resolver_file(task, host.engine.api_version):
-        defaults = await asyncio.to_thread(default_search)
-        planned[host.resolver_files] = plan_resolver_file(spec, files, host.resolvers(task), *defaults)
+    search, options = await asyncio.to_thread(default_search) if container_config.attaches(task) else ([], [])
+    if needs_resolver_file(task, host.engine.api_version, options):
+        planned[host.resolver_files] = plan_resolver_file(spec, files, host.resolvers(task), search, options)
     stores = [store for store in planned if planned[store]]
     confined = confinement(await host.engine.info()) if stores else Confinement()
     mounts: list[Mount] = []

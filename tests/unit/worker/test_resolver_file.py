@@ -6,7 +6,7 @@ import pytest
 
 from swarm_agent.dataplane.container_names import with_servers
 from swarm_agent.model.objects import Network, NetworkAttachment, Task
-from swarm_agent.model.specs import ContainerSpec, DNSConfig, Mount, NetworkSpec
+from swarm_agent.model.specs import ContainerSpec, DNSConfig, Mount, NetworkSpec, TaskSpec
 from swarm_agent.system.resolvers import ENGINE_RESOLVER, nameservers
 from swarm_agent.worker.files import FileStore, PlannedFile
 from swarm_agent.worker.resolver_file import TARGET, needs_resolver_file, plan_resolver_file
@@ -25,10 +25,10 @@ def test_only_a_task_without_a_way_out_on_an_old_engine_needs_the_file(internal,
 
 
 def test_the_file_has_the_services_settings_and_the_agent_can_change_it_later():
-    spec = ContainerSpec(dns_config=DNSConfig(search=["a.test", "b.test"], options=["ndots:2"]))
+    spec = ContainerSpec(dns_config=DNSConfig(search=["a.test", "b.test"], options=["rotate"]))
     [file] = plan_resolver_file(spec, [], SERVERS)
     text = file.data.decode()
-    assert text.startswith("search a.test b.test\noptions ndots:2\n")
+    assert text.startswith("search a.test b.test\noptions rotate ndots:0\n")
     assert nameservers(text) == [SERVERS[0], ENGINE_RESOLVER]
     assert nameservers(with_servers(text, [])) == [ENGINE_RESOLVER]
 
@@ -48,6 +48,18 @@ def test_the_file_is_writable_unless_the_container_is_read_only(tmp_path, read_o
     [mount] = store.write("task", plan_resolver_file(ContainerSpec(read_only=read_only), [], SERVERS), OWN_IDS)
     assert mount.read_only == read_only
     assert not store.root.is_mount()
+
+
+@pytest.mark.parametrize(("own", "of_host"), [(["ndots:0"], []), ([], ["ndots:2"])])
+def test_a_task_with_the_option_ndots_never_asks_the_engine(own, of_host):
+    spec = ContainerSpec(dns_config=DNSConfig(options=own))
+    task = Task(spec=TaskSpec(container_spec=spec), networks_attachments=[NetworkAttachment(network=Network())])
+    assert needs_resolver_file(task, (1, 51), of_host)
+    [file] = plan_resolver_file(spec, [], SERVERS, [], of_host)
+    text = file.data.decode()
+    assert nameservers(text) == SERVERS
+    assert with_servers(text, SERVERS, SERVERS) == text
+    assert nameservers(with_servers(text, [], SERVERS)) == [ENGINE_RESOLVER]
 
 
 def test_a_services_own_file_wins():

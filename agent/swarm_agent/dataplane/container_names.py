@@ -162,7 +162,8 @@ async def configure_container(
         options = await _resolver_options(container)
         is_shut_in = all(name in internal for name in container.network_settings.networks or ())
         if was_given and not local and (is_shut_in or sets_ndots(options)):  # worker/resolver_file.py has the reasons
-            await write_resolvers(container, direct_servers([*first, *given[1:]], options))
+            other_hosts = given[1:] if len(servers) == 1 else []  # they may not know a second network's names
+            await write_resolvers(container, direct_servers([*first, *other_hosts], options))
         else:
             await write_resolvers(container, first if inside else [])
 

@@ -44,12 +44,14 @@ class Plane:
         pass
 
 
-def container(file: Path, *addresses: str, dns: tuple[str, ...] = (), running: bool = True) -> Container:
+def container(
+    file: Path, *addresses: str, dns: tuple[str, ...] = (), running: bool = True, option: str = "edns0"
+) -> Container:
     networks = {f"net{number}": {"IPAddress": address} for number, address in enumerate(addresses)}
     told = {
         "Id": "c",
         "State": {"Running": running, "Pid": 7 if running else 0},
-        "HostConfig": {"Dns": list(dns), "DnsOptions": ["edns0"]},
+        "HostConfig": {"Dns": list(dns), "DnsOptions": [option]},
         "ResolvConfPath": str(file),
         "NetworkSettings": {"Networks": networks},
     }
@@ -89,6 +91,15 @@ async def test_a_container_asks_this_host_directly_while_it_is_only_on_internal_
     assert nameservers(text(file)) == ["10.0.1.2", "127.0.0.11"]
     await configure_container(container(file, "10.0.1.7", "172.18.0.2", dns=("10.0.1.2",)), Plane(), ["net0"])
     assert nameservers(text(file)) == ["127.0.0.11"]
+
+
+async def test_a_container_with_ndots_asks_another_host_only_while_it_has_one_network(file: Path) -> None:
+    """That host may not know the names of a second network, and musl takes the first answer."""
+    given = ("10.0.1.2", "10.0.1.3")
+    await configure_container(container(file, "10.0.1.7", dns=given, option="ndots:2"), Plane())
+    assert nameservers(text(file)) == list(given)
+    await configure_container(container(file, "10.0.1.7", "10.0.1.8", dns=given, option="ndots:2"), Plane())
+    assert nameservers(text(file)) == ["10.0.1.2"]
 
 
 async def test_the_file_of_a_stopped_container_is_not_changed(file: Path) -> None:

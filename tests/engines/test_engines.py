@@ -262,13 +262,17 @@ def test_the_entrypoint_of_a_task_on_an_internal_network_may_change_its_resolv_c
 
 @pytest.mark.row("internal network")
 def test_a_task_on_an_internal_network_gets_the_names_of_a_network_that_it_joins(lab: Lab, first: Host) -> None:
+    """The task is new, because engine 26.1 cannot connect one that has outlived the engine's restart."""
     host = lab.host("host2")
-    container = task(host, "hidden")
+    options = "--detach --name joiner --constraint node.hostname==host2 --network closed --stop-signal KILL"
+    first.docker(f"service create {options} alpine sleep 1d")
+    container = eventually(lambda: task(host, "joiner"))
     host.engine("network", "connect", "own", container)
     for name in ("plain", "hidden"):
         eventually(lambda name=name: host.engine("exec", container, "nslookup", "-type=a", name).out)
     host.engine("network", "disconnect", "own", container)
     eventually(lambda: asks(host, container, f"hidden:{INSIDE}"), timeout=20)
+    first.docker("service rm joiner")
 
 
 @pytest.mark.row("secrets")

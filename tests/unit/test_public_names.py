@@ -23,6 +23,7 @@ KINDS = {
     names.commands: {"command", "flag"},
     names.labels: {"label", "environment"},
     names.settings: {"setting"},
+    names.findings: {"finding"},
     names.targets: {"make"},
     names.stored_fields: {"stored"},
 }

@@ -41,7 +41,7 @@ from tests.unit.node.test_backup import Nowhere
 from tests.unit.ports import free_port
 
 DATA = Path(__file__).parents[2] / "releases" / "data"
-LEVELS = {"c8b5bad": 1, "9ae54e9f": 2, "48b48c0c": 3, "40ce28c5": 4, "a465de93": 5, "edc0a447": 6}
+LEVELS = {"c8b5bad": 1, "9ae54e9f": 2, "48b48c0c": 3, "40ce28c5": 4, "a465de93": 5, "edc0a447": 6, "8e5018ff": 7}
 WITH_VOLUMES = [name for name, level in LEVELS.items() if level >= V0_5]
 FIRST_KINDS = {"cluster", "node", "service", "task", "network", "secret", "config"}
 

@@ -28,10 +28,15 @@ def manager(lab):
 
 
 @pytest.fixture
-def up(manager, tmp_path, tmp_path_factory):
+def cli_config(tmp_path_factory):
+    """The docker CLI's folder. buildx writes there, so it is not in the build context."""
+    return tmp_path_factory.mktemp("docker")
+
+
+@pytest.fixture
+def up(manager, tmp_path, cli_config):
     """`up(services, …)` writes the compose file and deploys it."""
-    settings = configure_buildx(tmp_path_factory.mktemp("docker"))  # buildx writes there, so it is not in the context
-    variables = deploying.environment(DOCKER_HOST=f"unix://{manager.socket()}", **settings)
+    variables = deploying.environment(DOCKER_HOST=f"unix://{manager.socket()}", **configure_buildx(cli_config))
 
     def run(services, *arguments, code=0, **more):
         (tmp_path / "compose.yaml").write_text(json.dumps({"name": "kept", "services": services, **more}))
@@ -137,9 +142,9 @@ def test_folders_last_and_a_renamed_service_ends_before_its_successor_starts(lab
     assert "anonymous" not in str(manager.exec("swarmctl volume ls"))
 
 
-def test_an_image_that_only_a_private_registry_has_is_read_before_its_first_task(lab, manager, up, tmp_path):
+def test_an_image_that_only_a_private_registry_has_is_read_before_its_first_task(lab, manager, up, cli_config):
     with registry.private(lab.home) as address:
-        image, login = f"{address}/kept:1", registry.docker_config(tmp_path / "docker")
+        image, login = f"{address}/kept:1", registry.docker_config(cli_config)
         manager.docker("build", "--force-rm", "--tag", image, "-", stdin="FROM alpine\nVOLUME /db\n")
         manager.docker(f"--config {login} push {image}")
         manager.docker("rmi", image)

@@ -87,6 +87,7 @@ async def leader(cluster, ca, publish):
 
 
 async def check_again(leader):
+    await leader.settle()  # a check that is still running would count its pause from the new time
     leader.jump_to(leader.now() + 180 * 10**9)
     await leader.settle()
 

@@ -25,6 +25,7 @@ lowers it. Whatever an older agent would drop or misread is used only from its l
 | | | the site checks of deployments; probes that follow redirects; the mark of a release that has gone back |
 | | | manual, queued and Compose's jobs; the context of a match in logs; the spans of log files |
 | | | previews; the expiry of variables |
+| 8 | 0.10 | published ports over IPv6; private files; host names and first starts that are noted with the data |
 """
 
 from __future__ import annotations
@@ -34,9 +35,9 @@ import msgspec
 from .base import api_name
 from .objects import Node
 
-V0_3, V0_4, V0_5, V0_6, V0_7, V0_8, V0_9 = 1, 2, 3, 4, 5, 6, 7
+V0_3, V0_4, V0_5, V0_6, V0_7, V0_8, V0_9, V0_10 = 1, 2, 3, 4, 5, 6, 7, 8
 
-CURRENT = 7
+CURRENT = 8
 """This agent's level. The collection reads this line from an agent's archive, so it must stay a plain number."""
 
 UPGRADE = "upgrade this host with `swarm upgrade` or the playbook swarm.cluster.upgrade"

@@ -84,7 +84,8 @@ def _roll_back(session: Session, options: argparse.Namespace, output: Output, re
     is_repair = entry == history.find_last_success(changing.state.history) != changing.state.history[-1]
     staying: dict[str, str] = {}
     if is_repair and options.number is None:
-        staying = find_staying(changing.state, kept, {}, find_built_services(stack.client, changing.state))
+        built = dict.fromkeys(find_built_services(stack.client, changing.state), "")
+        staying = find_staying(changing.state, kept, {}, built)
     state, plan = prepare_rollback(stack.client, changing.state, kept, session.manager.uses_key, staying)
     outcome.plan = plan
     for name, line in zip(staying, describe_staying(staying), strict=True):

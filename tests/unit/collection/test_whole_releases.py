@@ -97,7 +97,8 @@ async def test_the_return_keeps_what_was_changed_between_the_deployments(shop, f
     ("image", "target", "action", "stays"),
     [
         ("mariadb", "/data", None, True),
-        ("mariadb", "/data", "rollback", True),
+        ("mariadb", "/data", "rollback", False),
+        ("dominion", "/data", "rollback", False),
         ("web", "/var/lib/mysql", None, True),
         ("wiki", "/data", None, True),
         ("wiki", "/data", "rollback", False),
@@ -156,6 +157,26 @@ async def test_a_built_image_with_data_goes_back_unless_it_is_a_database(shop, f
 def test_the_builder_does_not_decide_whether_a_build_is_a_database(image, service):
     spec = {"Name": f"shop_{service}", "TaskTemplate": {"ContainerSpec": {"Image": image.format(service)}}}
     assert stores.is_database(spec) == (service == "redis")
+
+
+@pytest.mark.usefixtures("engine_has_builds")
+@pytest.mark.parametrize(
+    ("dockerfile", "stays"),
+    [
+        ("FROM mongo:{}", True),
+        ("ARG V={}\nFROM mongo:$$V AS base\nFROM base", True),
+        ("FROM mongo:{} AS tools\nFROM web:1\nCOPY --from=tools /bin/mongosh /", False),
+    ],
+)
+async def test_the_base_image_of_the_last_stage_makes_a_build_a_database(shop, faults, dockerfile, stays):
+    def built(version):
+        return {"image": "own:1", "build": {"dockerfile_inline": dockerfile.format(version)}, "volumes": ["a:/own"]}
+
+    await release(shop, 1, other=built(7))
+    before = shop.spec("other")
+    faults["web", "web:2"] = FAILED
+    await release(shop, 2, code=1, other=built(8))
+    assert (shop.spec("other") != before) == stays
 
 
 async def test_a_renamed_database_on_a_new_image_gets_no_second_writer(shop, faults):

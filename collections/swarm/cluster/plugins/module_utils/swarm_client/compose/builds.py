@@ -13,7 +13,7 @@ from ..deploy.image.build_script import CONTEXT, FILES, OWN_DOCKERFILE
 from .build_context import Context, Rule, find_mask, is_excluded, parse_ignore_rules
 from .buildkit_needs import find_buildkit_need
 from .content import Content
-from .dockerfile import list_base_images, shorten_image_name
+from .dockerfile import find_base_image, list_base_images, shorten_image_name
 from .nodes import Node
 from .objects import Objects
 from .placeholders import describe_placeholders
@@ -42,6 +42,7 @@ class Build:
     placeholders: tuple[tuple[str, str], ...] = ()  # the paths of its context that git has not fetched, with messages
     buildkit_need: str = ""
     classic_workarounds: tuple[str, ...] = ()
+    base: str = ""  # the image below its last stage
 
 
 def translate_build(service: Node, objects: Objects, digests: dict[str, str]) -> Build:
@@ -85,6 +86,7 @@ def translate_build(service: Node, objects: Objects, digests: dict[str, str]) ->
         local=build["secrets"] or build["ssh"] or None,
         environment=environment,
         needs=list_base_images(text, arguments),
+        base=find_base_image(text, arguments),
         placeholders=tuple(unfetched.items()),
         buildkit_need=need,
         classic_workarounds=workarounds,

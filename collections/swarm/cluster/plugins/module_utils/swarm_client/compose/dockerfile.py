@@ -72,6 +72,20 @@ def list_base_images(dockerfile: str, arguments: Sequence[str]) -> tuple[str, ..
     return tuple(shorten_image_name(name) for name in names if name and name not in folders)
 
 
+def find_base_image(dockerfile: str, arguments: Sequence[str]) -> str:
+    """Return the image on which the result of a build stands. Other stages only contribute files."""
+    target = next((it.removeprefix("--target=") for it in arguments if it.startswith("--target=")), "")
+    values, base, stages = _read_pairs(arguments, "--build-arg="), "", dict[str, str]()
+    for _number, verb, text in list_instructions(split_lines(_SPLIT_WORD.sub(r"\1", dockerfile)), target):
+        if verb == "ARG" and not base:
+            values = {name: _expand_word(default, values) for name, default in _DEFAULT.findall(text)} | values
+        elif verb == "FROM":
+            image, *rest = [word for word in text.split() if not word.startswith("--")] or [""]
+            base = stages.get(name := _expand_word(image, values), name)
+            stages |= dict.fromkeys(rest[1:], base)
+    return base
+
+
 def _expand_word(word: str, values: Mapping[str, str]) -> str:
     plain = _TRIMMED.sub(lambda found: _trim_value(values.get(found[1], ""), found[2], found[3]), word)
     plain = _REPLACED.sub(lambda found: _replace_in_value(values.get(found[1], ""), *found.groups()[1:]), plain)

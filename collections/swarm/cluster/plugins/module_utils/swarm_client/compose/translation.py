@@ -207,6 +207,8 @@ def _make_steps(project: Project, found: dict[str, Any], after: Needs, built: di
         short = to_cluster_name(name)
         build = built.get(image_name(found[short]["image"]))
         steps[short] = make_step(service, found[short], after[name], build.digest if build else None, local[short])
+        if build:
+            steps[short]["base_image"] = build.base
         if blanks := project.blank_env_files.get(name):
             steps[short]["blank_env_files"] = blanks
         if replaced := project.replaced_env_files.get(name):

@@ -54,6 +54,7 @@ class Step(TypedDict):
     volumes: list[str]  # those that the cluster can manage
     external: list[str]  # the volumes that the project does not define
     local: list[str]  # what it shares only with tasks on its host: paths, volumes and the host's network
+    base_image: NotRequired[str]  # on which its build stands
     never_pulls: NotRequired[bool]  # its image's name means a manager's image, whatever a registry has
     restarts_with: NotRequired[list[str]]  # its dependencies with `restart: true`
     failure_action: NotRequired[str]  # only if the file states it

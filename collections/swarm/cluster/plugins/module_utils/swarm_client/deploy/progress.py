@@ -14,6 +14,7 @@ from ..resources.rollout import current_run
 from ..resources.routes import HOST_LABEL
 from ..resources.service_values import mode_of
 from ..rules import job_labels
+from ..rules.programs import SETTING_UP
 from ..rules.values import SECOND
 
 WAITING, WORKING, LIVE, UP, READY, FAILED = "waiting", "working", "live", "up", "ready", "failed"
@@ -25,6 +26,7 @@ HOLD = 2.0  # seconds in which the leader creates the tasks of a global service
 LONGEST_HOLD = 60  # seconds for which the replacement of a crashed task must outlive it
 SETTLED = timedelta(minutes=1)  # after this time without a change, a service's failed tasks are history
 GIVEN_UP = 1.0  # seconds without a replacement after which a failed task counts as final
+WITH_REQUESTS = 1.5  # times its grace period that a stop may take, because open requests come before the signal
 ATTEMPTS = 3  # ended tasks in one slot that fail the deployment
 ENDED = ("complete", "failed", "rejected", "shutdown", "orphaned", "remove")
 RETURNED = "returned"
@@ -99,6 +101,12 @@ def is_early(task: Json) -> bool:
     """Return whether a task's container runs and waits for its health check."""
     is_starting = (task["Status"]["State"], task["DesiredState"]) == ("starting", "running")
     return is_starting and bool(read(task, "Status.ContainerStatus.PID"))
+
+
+def is_setting_up(task: Json) -> bool:
+    """Return whether a task's database initialises its empty data."""
+    is_starting = (task["Status"]["State"], task["DesiredState"]) == ("starting", "running")
+    return is_starting and task["Status"].get("Message") == SETTING_UP
 
 
 def awaits_turn(task: Json) -> bool:
@@ -304,4 +312,6 @@ def _describe_wait(service: Json, tasks: list[Json], earlier: frozenset[str]) ->
     if not others:
         return ""
     task = max(others, key=lambda task: (bool(task["Status"].get("Err")), task["Version"]["Index"]))
+    if is_setting_up(task):
+        return SETTING_UP
     return str(task["Status"].get("Err") or ("not healthy yet" if is_early(task) else task["Status"]["State"]))

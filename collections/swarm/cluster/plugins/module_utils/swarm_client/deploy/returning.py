@@ -127,7 +127,9 @@ class FailedRelease:
     def _explain_staying(self, state: State, former: dict[str, Json], untouched: set[str]) -> dict[str, str]:
         steps, specs = (self.desired.whole or self.desired).steps, collect_specs(state)
         actions = {state.to_full_name(short): step.get("failure_action", "") for short, step in steps.items()}
-        built = {state.to_full_name(short) for short, step in steps.items() if step["build"]}
+        built = {
+            state.to_full_name(short): step.get("base_image", "") for short, step in steps.items() if step["build"]
+        }
         reasons = find_newly_guarded(state, former) | find_staying(state, former, actions, built)
         reasons |= dict.fromkeys(self.foreign, "another client has changed it")
         staying = map(state.to_short_name, reasons)

@@ -5,34 +5,35 @@ A new version of such a program may convert its files when it starts, and the ol
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable
 
 from ...api.answers import Json
-from ...resources.patch import read
+from ...resources.patch import labels_of, read
 from ...resources.service import IMAGE
 from ...resources.service_values import mode_of
+from ...resources.stack import NAMESPACE
 from ...resources.stack_successors import shares_data
-from ..state import BUILDS, list_mounts
-
-_DATABASES = re.compile(
-    "postgres|postgis|pgvector|pgdata|timescale|mysql|mariadb|percona|mssql|mongo|redis|valkey|rabbitmq|elasticsearch|"
-    "opensearch|meili|clickhouse|influx|cassandra|couchdb|cockroach|neo4j|qdrant|kafka|etcd|minio"
-)
+from ...rules.programs import BUILDS, recognise_program
+from ..desired import Desired
+from ..state import list_mounts
 
 
-def names_database(image: str, targets: Iterable[str] = ()) -> bool:
-    """Return whether an image's name or a mount's target names a well-known database."""
-    repository = image.partition("@")[0].rpartition("/")[2].partition(":")[0]
-    return any(map(_DATABASES.search, (repository, *targets)))
-
-
-def is_database(spec: Json) -> bool:
-    """Return whether a service is a well-known database, also in an image that the project builds."""
+def is_database(spec: Json, base: str = "") -> bool:
+    """Return whether a deployed service is a well-known database. `base` is the image below its build."""
     targets = [mount["Target"] for mount in list_mounts(spec) if not mount.get("ReadOnly")]
-    image = read(spec, IMAGE)
-    name = spec["Name"] if image.startswith(BUILDS) else image  # such a tag says nothing about the service
-    return names_database(name, [it for it in targets if "/run/" not in it])  # a client mounts sockets
+    image, labels = read(spec, IMAGE), labels_of(spec)
+    if image.startswith(BUILDS):  # its usual name would end with the service's
+        image = spec["Name"].removeprefix(f"{labels.get(NAMESPACE)}_")
+    program = recognise_program(labels, [base, image], targets)
+    return program is not None and program.is_database
+
+
+def declares_database(desired: Desired, short: str) -> bool:
+    """Return whether a service of the files is a well-known database."""
+    given, base = desired.services[short], desired.steps[short].get("base_image", "")
+    targets = [mount["target"] for mount in given["mounts"] if not mount.get("readonly")]
+    program = recognise_program(given["labels"], [base, given["image"]], targets)
+    return program is not None and program.is_database
 
 
 def is_application(spec: Json, others: Iterable[Json]) -> bool:

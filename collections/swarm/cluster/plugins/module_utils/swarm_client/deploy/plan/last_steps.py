@@ -7,7 +7,7 @@ from ...resources.patch import labels_of, read
 from ...resources.routes import HOST_LABEL
 from .. import progress
 from ..changes import DeclareService, Plan
-from ..data.stores import names_database
+from ..data.stores import declares_database
 from ..desired import Desired
 from ..graphs import add_waits, sort_needs
 from ..state import State
@@ -20,7 +20,7 @@ def list_smoke_tests(desired: Desired, state: State) -> list[str]:
         short
         for short, step in desired.steps.items()
         if short not in awaited
-        and any(not names_database(desired.services[other]["image"]) for other in step.get("restarts_with", ()))
+        and any(not declares_database(desired, other) for other in step.get("restarts_with", ()))
         and _is_meant_to_end(short, desired, state)
     ]
 

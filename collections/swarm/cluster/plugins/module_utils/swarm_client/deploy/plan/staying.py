@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Container, Mapping
+from collections.abc import Mapping
 
 from ...api.answers import Json
 from ...resources.patch import read
@@ -15,11 +15,11 @@ from ..traffic.guards import only_adds_guards
 
 
 def find_staying(
-    state: State, former: dict[str, Json], actions: Mapping[str, str], built: Container[str]
+    state: State, former: dict[str, Json], actions: Mapping[str, str], built: Mapping[str, str]
 ) -> dict[str, str]:
     """Return why each such service stays. `former` are the services before the release, `actions` the values of
-    `failure_action` that the files state, and `built` the services whose image the project builds. All are by their
-    names in the cluster."""
+    `failure_action` that the files state, and `built` the base image, or "", of each service that the project builds.
+    All are by their names in the cluster."""
     reasons = {}
     specs = [it["Spec"] for it in state.services.values()]
     for name, service in state.services.items():
@@ -28,11 +28,13 @@ def find_staying(
             continue
         if action in ("pause", "continue"):
             reasons[name] = f"its failure_action is {action}"
-        elif not progress.runs_once(service) and (source := _find_reopened_data(spec, former, state)):
+        elif any(map(progress.is_setting_up, state.list_tasks(service))):
+            reasons[name] = "it is still initialising its data"
+        elif not action and not progress.runs_once(service) and (source := _find_reopened_data(spec, former, state)):
             reason = f"its new image may have converted the data in {source}"
-            if stores.is_database(spec):
+            if stores.is_database(spec, built.get(name, "")):
                 reasons[name] = reason
-            elif not action and name not in built and not stores.is_application(spec, specs):
+            elif name not in built and not stores.is_application(spec, specs):
                 reasons[name] = f"{reason}; if it never does, write deploy.update_config.failure_action: rollback"
     return reasons
 

@@ -44,6 +44,7 @@ NEEDS: dict[Call, Need] = {
     ("GET", "/swarm-agent/v1/caller"): VIEW,
     ("GET", "/swarm-agent/v1/deployments"): VIEW,
     ("GET", "/swarm-agent/v1/ends"): VIEW,
+    ("GET", "/swarm-agent/v1/kills"): VIEW,
     ("GET", "/swarm-agent/v1/explain/{id}"): VIEW,
     ("GET", "/swarm-agent/v1/images/copies"): VIEW,
     ("GET", "/swarm-agent/v1/jobs/{id}/runs"): VIEW,

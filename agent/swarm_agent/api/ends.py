@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
+import re
 import time
 from functools import partial
 
 from swarm_agent.manager import job_runs
+from swarm_agent.manager.ends.kills import list_kills
 from swarm_agent.manager.ends.words import describe_task_end
+from swarm_agent.model.errors import BadRequest
 from swarm_agent.model.objects import Service, Task
 from swarm_agent.model.service.runs import stack_in
+from swarm_agent.model.times import SECOND, rfc3339
 
 from .context import Context
 from .message import Response, json_response
@@ -22,6 +26,15 @@ async def list_causes(context: Context) -> Response:
         if stack_in(service.spec.labels) == stack:
             causes.update({task.id: describe_task_end(task) for task in view.find(Task, service_id=service.id)})
     return json_response({task_id: text for task_id, text in causes.items() if text})
+
+
+async def list_recent_kills(context: Context) -> Response:
+    """The client says how long ago its command began, because its clock may differ."""
+    query = context.request.query
+    if not re.fullmatch(r"[0-9]{1,8}(\.[0-9]+)?", seconds := query.get("seconds", "")):
+        raise BadRequest("seconds must say how far to look back, such as 12.5")
+    since = rfc3339(time.time_ns() - int(float(seconds) * SECOND))
+    return json_response(list_kills(await context.store.read(), query.get("stack", ""), since))
 
 
 async def list_runs(context: Context) -> Response:

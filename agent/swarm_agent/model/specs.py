@@ -175,6 +175,11 @@ class ContainerSpec(Object, frozen=True):
         """Whole seconds that the engine waits between stop signal and SIGKILL; rounded up."""
         return math.ceil((STOP_GRACE_PERIOD if self.stop_grace_period is None else self.stop_grace_period) / SECOND)
 
+    @property
+    def longest_stop_seconds(self) -> int:
+        """Open requests get up to half of the grace period before it begins."""
+        return math.ceil(1.5 * self.stop_grace_seconds)
+
 
 # --- tasks -----------------------------------------------------------------------------------------------------------
 

@@ -50,7 +50,8 @@ def stalls_at(task: Task) -> int:
     if not (awaits_start or task.status.state in _BEFORE_HOST) or not is_live(task):
         return 0
     container = task.spec.container
-    return max(changed_ns(task), restart_ns(task)) + (container.stop_grace_period or 0) + STALLED_AFTER * SECOND
+    stop_seconds = container.longest_stop_seconds if container.stop_grace_period else 0
+    return max(changed_ns(task), restart_ns(task)) + (stop_seconds + STALLED_AFTER) * SECOND
 
 
 def _reason(view: Reader, task: Task) -> str:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import math
 import time
 
 import msgspec
@@ -22,13 +21,13 @@ log = logging.getLogger(__name__)
 
 RETRY_SECONDS = 1.0  # between retries of a stop or removal that the engine refused
 LEAVE_GRACE = 3  # seconds that tasks get to end when the host leaves (Swarm kills them at once)
-LONGEST_LEAVE_GRACE = 20  # for a task that states its grace period; the whole leave has 30 s
+LONGEST_LEAVE_GRACE = 20  # for a task that states its grace period; the whole leave has 40 s
 ALL_PORTS = range(1 << 16)
 
 
 async def stop_container(tracked: TrackedTask, view: ContainerView) -> None:
-    """Disable traffic, drain open requests, then stop the container. All of it fits in the stop grace period:
-    draining gets up to half, the container gets the rest."""
+    """Disable traffic, drain open requests, then stop the container. The container gets the whole grace
+    period from its signal on, and the requests get up to half as long before that."""
     spec = tracked.task.spec.container
     grace = spec.stop_grace_seconds
     if tracked.host.is_leaving:
@@ -39,10 +38,8 @@ async def stop_container(tracked: TrackedTask, view: ContainerView) -> None:
         tracked.row = msgspec.structs.replace(tracked.row, active=False, early=False)
         runs = tracked.view is not None and tracked.view.life is ContainerPhase.RUNNING  # it may have ended meanwhile
         if tracked.row.addresses and runs and not tracked.unhealthy:
-            began = time.monotonic()
             routed = web_ports(tracked.row) or (ALL_PORTS if tracked.task.was_routed else ())
             tracked.was_undrained = not await until_drained(view.pid, grace / 2, routed) and grace > 0
-            grace = max(grace // 2, math.ceil(grace - (time.monotonic() - began)))
     signalled = time.monotonic()
     try:
         await tracked.host.engine.stop(view.id, grace)

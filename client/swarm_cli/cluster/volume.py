@@ -29,6 +29,7 @@ from swarm_client.api import polling
 from swarm_client.api.client import Client
 from swarm_client.resources import volume_changes
 from swarm_client.resources.cluster import read_labels, set_labels
+from swarm_client.resources.kills import KillWatch
 from swarm_client.resources.volume_changes import Move, Volume, await_arrival, await_group
 from swarm_client.resources.volumes import PATH, make_volume_path
 from swarm_client.rules.words import format_size, format_stamp
@@ -190,7 +191,7 @@ def move(client: Client, console: Console, name: str, node: str, cancel: bool, d
         if not detach:
             await_tasks(client, console, [it.name for it in await_group(client, kept)], "the move is cancelled")
         return
-    volume = volume_changes.start_move(client, name, node)
+    kills, volume = KillWatch(client), volume_changes.start_move(client, name, node)
     if volume.move is None:
         console.print(f"volume {name} is already on {volume.hostname}")
         if volume.state == VolumeState.ARRIVING and not detach:
@@ -201,6 +202,8 @@ def move(client: Client, console: Console, name: str, node: str, cancel: bool, d
         console.print(f"warning: {volume.move_warning}")
     if not detach:
         _watch_move(client, console, name, volume.move)
+        for text in kills.list_warnings(host=volume.move.source):
+            console.print(f"warning: {text}")
         _await_arrival(client, console, replace(volume, generation=volume.generation + 1, last_move=volume.move))
 
 

@@ -20,6 +20,7 @@ from swarm_client.deploy.rollout.lock import hold_lock, identify_user
 from swarm_client.deploy.rollout.rolling import Rollout
 from swarm_client.deploy.run import Outcome
 from swarm_client.resources.history import Recorder
+from swarm_client.resources.kills import KillWatch
 from swarm_client.resources.origins import Origin
 from swarm_client.resources.registry_logins import LoginOptions
 from swarm_client.resources.service import Services
@@ -40,6 +41,7 @@ class Changing:
         )
         self._lock = session.enter_context(held) if lock else None
         self._rollout: Rollout | None = None
+        self._kills = KillWatch(stack.client)
         self.state = read_deployed(self._access, stack.name)
 
     def settle(self, plan: Plan) -> None:
@@ -68,9 +70,19 @@ class Changing:
         """Raises ClientError."""
         rollout = self._rollout = Rollout(self._access.client, self.state, plan, self._applier(logins), self._options)
         self.outcome.statuses = rollout.statuses
-        rollout.run(self._output.progress, self._output.line)
+        try:
+            rollout.run(self._output.progress, self._output.line)
+        except ClientError:
+            self.warn_of_kills()
+            raise
+        self.warn_of_kills()
         self._output.warn(rollout.list_doubts())
         self.outcome.addresses = rollout.addresses
+
+    def warn_of_kills(self) -> None:
+        """Name the services whose tasks the changes so far have had killed."""
+        if self.outcome.done:
+            self._output.warn(self._kills.list_warnings(self.state.stack))
 
     def confirm_services(self) -> None:
         """Look again at the services of the applied plan. Raises ClientError if one has failed since."""

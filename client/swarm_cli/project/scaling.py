@@ -16,7 +16,7 @@ from swarm_client.deploy.checking import ask_cluster
 from swarm_client.deploy.data.backup_plans import list_covered
 from swarm_client.deploy.desired import prefix_service
 from swarm_client.deploy.kept import as_deployed
-from swarm_client.deploy.progress import ENDED, read_grace_seconds
+from swarm_client.deploy.progress import ENDED, WITH_REQUESTS, read_grace_seconds
 from swarm_client.deploy.rollout.rolling import POLL
 from swarm_client.deploy.scaling import plan_scale, read_replicas
 from swarm_client.operations.volume_restore import refuse_mix
@@ -64,6 +64,7 @@ class Scaling:
         self._changing.apply(replace(plan, changes=list(changes), needs=running))
         for change in filter(_shrinks, changes):
             self._await_surplus(change.short, counts[change.short])
+        self._changing.warn_of_kills()
 
     def _list_starting_volumes(self, plan: Plan) -> list[str]:
         """Return the managed volumes of the stopped services that get replicas."""
@@ -95,7 +96,7 @@ class Scaling:
     def _await_surplus(self, short: str, count: int) -> bool:
         """A task may write until its host reports its end. Returns False if only hosts that are down owe that."""
         service, is_told = self.state.services[self.state.to_full_name(short)], False
-        timeout = self._timeout + read_grace_seconds(service["Spec"]["TaskTemplate"])
+        timeout = self._timeout + WITH_REQUESTS * read_grace_seconds(service["Spec"]["TaskTemplate"])
         for waited in poll(timeout, POLL):
             tasks = self.stack.tasks([service])
             alive = [task for task in tasks if task["Status"]["State"] not in ENDED]

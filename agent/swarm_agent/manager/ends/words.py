@@ -81,7 +81,7 @@ def advise(facts: EndFacts, *, is_job: bool) -> str:
     if facts.killed:
         return "let the program exit on its stop signal (init: true passes it on), or raise stop_grace_period"
     if facts.undrained:
-        return "raise stop_grace_period; connections get half of that time to finish"
+        return "raise stop_grace_period; connections get half of that time to finish, before the stop signal"
     if is_job and facts.cause in _EVICTIONS:
         return "its work was cut short; raise stop_grace_period so that it can finish after the stop signal"
     if is_job and facts.cause is EndCause.HOST_LOST:

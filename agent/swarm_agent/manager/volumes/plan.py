@@ -16,7 +16,7 @@ from swarm_agent.model.ids import new_id
 from swarm_agent.model.objects import Node, Service, Task
 from swarm_agent.model.service.depends_on import STACK
 from swarm_agent.model.service.extensions import read_duration
-from swarm_agent.model.specs import STOP_GRACE_PERIOD, Mount
+from swarm_agent.model.specs import Mount
 from swarm_agent.model.stack.previews import Preview
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import SECOND, parse_rfc3339, rfc3339
@@ -359,5 +359,4 @@ def _awaits_record(task: Task) -> bool:
 
 
 def _grace(tasks: Sequence[Task]) -> int:
-    periods = (task.spec.container_spec.stop_grace_period for task in tasks if task.spec.container_spec is not None)
-    return max((STOP_GRACE_PERIOD if period is None else period for period in periods), default=0)
+    return max((task.spec.container.longest_stop_seconds * SECOND for task in tasks), default=0)

@@ -1,6 +1,7 @@
 """The record of how tasks and the runs of jobs have ended. docs/design/ends.md explains the design.
 
 GET  /swarm-agent/v1/ends?stack=NAME           why each of the stack's stored tasks has ended, by task id
+GET  /swarm-agent/v1/kills?seconds=&stack=     RecentKills
 GET  /swarm-agent/v1/jobs/TERM/runs            JobRuns
 POST /swarm-agent/v1/jobs/TERM/runs?replace=1  starts a run now; the answer has its `Number`
 """
@@ -99,6 +100,21 @@ class EndRecord(Stored, frozen=True):
     first_at: str = ""  # when the first one ended
     first_task_id: str = ""
     varies: bool = False  # the facts of the earlier ones differ
+
+
+class Kill(Object, frozen=True):
+    """A task was killed at the end of its grace period. `text` says that, with the remedy."""
+
+    service: str = always(str)
+    host: str = always(str)
+    text: str = always(str)
+
+
+class RecentKills(Object, frozen=True):
+    """`stopping`: the number of tasks that will exit or be killed within seconds."""
+
+    kills: list[Kill] = always(list)
+    stopping: int = always(int)
 
 
 class TimelineEntry(Object, frozen=True):

@@ -230,6 +230,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resourc
     find_node,
     node_summary,
 )
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.kills import KillWatch
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.volumes import PASSING
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.remedies import DISASTERS_PAGE
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_module import SwarmModule
@@ -269,6 +270,7 @@ class ManagedVolume(Declaration):
         if self.check and is_missing:
             self.warnings.append(f"volume {self.name} or its node does not exist yet, so nothing was checked")
             return
+        kills = KillWatch(self.client)
         if node and self.params["adopt"] and not (volume and volume["NodeID"]):
             self.note(f"adopted volume {self.name} on {node['hostname']}", {"node": None}, {"node": node["hostname"]})
             if self.check:
@@ -278,6 +280,8 @@ class ManagedVolume(Declaration):
             self._move(self._existing(), node)
         if self.params["wait"] and not self.check:
             self._check_place(settled := self._settled(), node)
+            if self.actions and volume:
+                self.warnings += kills.list_warnings(host=volume["Hostname"])
             if self.actions or (volume and volume["State"] in PASSING):
                 self._await_tasks(settled)
 

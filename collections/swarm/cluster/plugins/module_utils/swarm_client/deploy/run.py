@@ -21,6 +21,7 @@ from ..api.polling import Tell, ignore, poll
 from ..api.reading import Access
 from ..api.waits import explain_wait
 from ..resources import history, logs, repositories, volumes
+from ..resources.kills import KillWatch
 from ..resources.origins import Lineage, Origin
 from ..resources.patch import labels_of
 from ..resources.previews import find_setup
@@ -30,7 +31,7 @@ from ..resources.stack_variables import VariablesChanged, digest_variables, list
 from ..rules.findings import Consent, Finding
 from ..rules.label_rules import IGNORED
 from ..rules.variable_expiry import EXPIRY_LEVEL, EXPIRY_NOTICE
-from .changes import NOT_APPLIED, BuildImage, Change, Plan, Remove
+from .changes import NOT_APPLIED, BuildImage, Change, DeclareService, Plan, Remove
 from .checking import find_contested_names, read_route_warnings
 from .checks import ancestry, machine
 from .data import folder_reading, writes
@@ -147,6 +148,7 @@ class Deployment:
         with (
             self._preview.hold_preview() if self._preview else contextlib.nullcontext(),
             hold_lock(self._client, self._desired.name, self._options.timeout, frontend.show_lock_holder) as lock,
+            self._report_kills(),
         ):
             self._require_same_variables()
             state, plan = self._takeover.repeat_step(
@@ -184,6 +186,23 @@ class Deployment:
             self.outcome.preview = self._preview.found if self._preview else {}
             if late_error:
                 raise late_error
+
+    @contextlib.contextmanager
+    def _report_kills(self) -> Iterator[None]:
+        """Warn of the tasks that the block has had killed, also if it fails."""
+        kills = KillWatch(self._client)
+
+        def add_warnings() -> None:
+            changes_services = any(isinstance(it, DeclareService | Remove) for it in self.outcome.done)
+            if changes_services and self._options.wait and not self._desired.stack_file:
+                self.outcome.warnings += kills.list_warnings(self._desired.name)
+
+        try:
+            yield
+        except ClientError:
+            add_warnings()
+            raise
+        add_warnings()
 
     def _return_release(
         self, release: FailedRelease, error: RolloutError, failed: Rollout, lock: Lock, frontend: Frontend, tell: Tell

@@ -11,6 +11,7 @@ from ..api.reading import Access
 from ..deploy.data.folder_reading import describe_drain_losses
 from ..deploy.data.storage import read_fixed_host
 from ..resources import volumes
+from ..resources.kills import KillWatch
 from ..rules.remedies import Action
 
 RUNNING = ("assigned", "accepted", "preparing", "ready", "starting", "running")
@@ -51,9 +52,9 @@ def list_pinned_guests(moving: list[Json], services: list[Json]) -> list[str]:
 
 
 def await_drain(access: Access, node: Json, name: str) -> list[str]:
-    """Wait until the node's tasks have ended and its volumes have moved. Returns a warning for each volume that stays.
-    Raises ClientError."""
-    client = access.client
+    """Wait until the node's tasks have ended and its volumes have moved. Returns a warning for each volume that stays,
+    and for each service whose task was killed. Raises ClientError."""
+    client, kills = access.client, KillWatch(access.client)
 
     def check_drained() -> tuple[bool, list[str]]:
         tasks = client.get("/tasks", filters={"node": {node["ID"]: True}})
@@ -63,7 +64,7 @@ def await_drain(access: Access, node: Json, name: str) -> list[str]:
 
     if (node.get("Status") or {}).get("State") != "down":
         access.wait_until(check_drained, f"{name} is not drained")
-    return [
+    return kills.list_warnings(host=(node.get("Description") or {}).get("Hostname") or node["ID"][:12]) + [
         f"data stays on {it['Hostname']}: {volumes.describe_volume_state(it)}"
         for it in volumes.list_owned_volumes(client, node["ID"])
     ]

@@ -17,7 +17,7 @@ from ...resources.service import Services
 from ..changes import BackUp, Change, CreateBlob, CreateNetwork, DeclareService, RelabelBlob, Remove, Revive
 from ..data.backing_up import BackupMaker
 from ..desired import Options
-from ..progress import ENDED, is_rolled_back, read_grace_seconds
+from ..progress import ENDED, WITH_REQUESTS, is_rolled_back, read_grace_seconds
 from .leftovers import Step, Withdrawal
 from .lock import Lock
 from .lost_answers import has_taken_spec
@@ -149,7 +149,9 @@ class Applier:
                 f"Deploy again when that host is back or removed from the cluster."
             )
         wait = bool(change.successors) or self._options.wait
-        timeout = self._options.timeout + round(read_grace_seconds(change.found["Spec"]["TaskTemplate"]))
+        timeout = self._options.timeout + round(
+            WITH_REQUESTS * read_grace_seconds(change.found["Spec"]["TaskTemplate"])
+        )
         self._services.remove(change.found, wait, timeout, skip_lost=not change.leaves_data)
 
     def _list_lost_hosts(self, service: Json) -> list[str]:

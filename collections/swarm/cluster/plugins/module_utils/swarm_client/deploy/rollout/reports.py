@@ -82,7 +82,10 @@ def describe_failure(client: Client, service: Json, earlier: frozenset[str], che
         f"task {task['ID'][:12]}{where}: {'it failed the answer check' if suspects and not status.get('Err') else fact}"
     ]
     if not (container := read(status, "ContainerStatus.ContainerID")):
-        return lines
+        # Its host may refuse it because of what its predecessor has left, such as half a database.
+        crashed = [it for it in tasks if it["Status"]["State"] == "failed" and it["Spec"] == task["Spec"]]
+        log = _read_log(client, max(crashed, key=lambda it: it["CreatedAt"])) if crashed else []
+        return [*lines, *(["the last log lines of the task before it:"] if log else []), *(f"  {it}" for it in log)]
     if "memory" in (read(status, "End.Cause") or ""):  # neither the error nor the log shows that
         stack = (read(service, "Spec.Labels") or {}).get("com.docker.stack.namespace", "")
         lines += [f"it {cause}"] if (cause := read_causes(client, stack).get(task["ID"])) else []

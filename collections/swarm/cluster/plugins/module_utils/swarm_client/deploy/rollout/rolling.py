@@ -157,7 +157,10 @@ class Rollout:
                 deadline.excuse_waits(self._excused, time.monotonic())
                 if deadline.has_expired(time.monotonic()):
                     late = min(unready, key=lambda short: seen[short].state != WORKING)
-                    raise self._make_failure(late, f"not ready after {self._options.timeout} s; {seen[late].text}")
+                    cause = f"not ready after {self._options.timeout} s; {seen[late].text}"
+                    if any(map(progress.is_setting_up, self._tasks.get(late, ()))):
+                        cause += ". That goes on; deploy again to wait for it, with a longer timeout"
+                    raise self._make_failure(late, cause)
                 if not any(self._may_begin(short) for short in self._due if short not in self._watches):
                     time.sleep(POLL)
         except ClientError as error:
@@ -304,7 +307,8 @@ class Rollout:
         for task in self._client.get("/tasks", filters={"service": dict.fromkeys(blocked, True)}):
             if progress.is_stopping(task) and task["NodeID"] in up:
                 short = blocked[task["ServiceID"]]
-                grace = self._excused[task["ID"]] = progress.read_grace_seconds(task["Spec"], STOP_GRACE)
+                grace = progress.read_grace_seconds(task["Spec"], STOP_GRACE)
+                self._excused[task["ID"]] = progress.WITH_REQUESTS * grace
                 text = f"an old task is finishing its work; stop_grace_period gives it up to {grace:g} s"
                 self.statuses[short] = replace(self.statuses[short], text=text)
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
+from collections.abc import Collection
 
 import msgspec
 
@@ -14,10 +15,12 @@ from swarm_agent.model.objects import Task
 from swarm_agent.model.service.extensions import START_WITHIN, start_within
 from swarm_agent.model.states import TaskState
 
+from .data_notes import keeps_notes
+from .first_start import find_program
 from .observe import ContainerView, HealthState, default_gateway, endpoint_row
 from .routed_ports import closed_port, open_choice
 from .sockets import LISTEN_TIMEOUT, ROUTED_TIMEOUT, SERVE_TIMEOUT, snapshot, until_listening
-from .stopping import stop_container
+from .stopping import ALL_PORTS, stop_container
 from .tracked_task import TrackedTask
 
 log = logging.getLogger(__name__)
@@ -31,7 +34,7 @@ def read_start_seconds(task: Task) -> float:
 
 
 async def activate_task(tracked: TrackedTask, view: ContainerView) -> None:
-    """Enable traffic as soon as the server listens. Outside an update, a passed healthcheck proves that it does."""
+    """Enable traffic as soon as the server listens. For a plain task outside an update, its healthcheck decides."""
     gateway = await asyncio.to_thread(_gateway, view.pid) if len(tracked.task.networks_attachments) > 1 else ""
     row = endpoint_row(tracked.task, view, active=True, gateway=gateway)
     if row.addresses and tracked.status.state is TaskState.STARTING:
@@ -39,6 +42,7 @@ async def activate_task(tracked: TrackedTask, view: ContainerView) -> None:
         if must_listen or (web_ports(row) and view.health is HealthState.NONE):
             fault = open_choice(row) or await _until_routable(tracked, view, row)
         else:
+            await _await_port_behind_check(tracked, view, row)
             is_proven = view.health is not HealthState.NONE and not tracked.task.update
             fault = "" if is_proven else await _until_listening(tracked, view, row)
         if fault and must_listen:
@@ -77,6 +81,22 @@ async def _fail_task(tracked: TrackedTask, view: ContainerView, fault: str) -> N
     tracked.unhealthy = True
     await stop_container(tracked, view)
     tracked.fail(fault)
+
+
+async def _await_port_behind_check(tracked: TrackedTask, view: ContainerView, row: EndpointRow) -> None:
+    """A health check may pass before the server listens. Compose hides that by probing later, so a server gets the
+    time until Compose's first probe. A task with a command of its own may be a worker, which opens no port."""
+    left = tracked.started_at + tracked.first_probe / times.SECOND - time.monotonic()
+    if view.health is HealthState.NONE or left <= 0 or not keeps_notes(tracked.task):
+        return
+    spec, program = tracked.task.spec.container, find_program(tracked.task)
+    wanted: Collection[int] = {port.target for port in row.ports if port.protocol == "tcp"}
+    if program is not None and program.ports and program.ports[0] in view.exposed:
+        wanted = {program.ports[0]} if program.ports[0] in wanted or not wanted else wanted
+    elif not wanted and view.exposed and not (spec.command or spec.args):
+        wanted = ALL_PORTS
+    if wanted:
+        await tracked.interruptible(until_listening(view.pid, wanted, left), still=lambda: tracked.view == view)
 
 
 async def _until_listening(tracked: TrackedTask, view: ContainerView, row: EndpointRow) -> str:

@@ -57,6 +57,7 @@ class ContainerConfig(_Reply, frozen=True):
     exposed_ports: dict[str, Any] | None = None
     healthcheck: Healthcheck | None = None
     user: str = ""
+    env: list[str] | None = None
 
 
 class PortBinding(_Reply, frozen=True):
@@ -118,6 +119,7 @@ class Container(_Reply, frozen=True):
     created: str = ""
     log_path: str = ""  # with the driver json-file, once the container has started
     mounts: list[ContainerMount] | None = None
+    image: str = ""  # its id
 
     @property
     def resolver_file(self) -> str:
@@ -232,6 +234,10 @@ class Engine(EngineHttp):
             await self.ask("DELETE", f"/containers/{container}", {"v": "1", "force": "1"})
 
     # --- images -------------------------------------------------------------------------------------------------------
+
+    async def read_image_config(self, image: str) -> dict[str, Any]:
+        """Return the defaults that an image gives its containers."""
+        return (await self.get(dict[str, Any], f"/images/{image}/json")).get("Config") or {}
 
     async def pull(self, reference: str, auth: str, progress: Callable[[], None]) -> None:
         """Pull an image, without a time limit. `auth` is X-Registry-Auth as the client sent it. `progress()` is called

@@ -20,6 +20,7 @@ from typing import Any
 
 from swarm_agent.model.objects import Config, Secret
 from swarm_agent.model.specs import BindOptions, ContainerSpec, Driver, FileTarget, Mount
+from swarm_client.rules.file_owners import READER
 
 from .gotemplate import TemplateError, expand
 from .templates import payload_functions
@@ -49,6 +50,7 @@ class PlannedFile:
     gid: int
     mode: int
     read_only: bool = True
+    is_for_reader: bool = False  # it gets its owner when the container exists (private_files.py)
 
 
 @dataclass(frozen=True, slots=True)
@@ -109,8 +111,9 @@ def plan_files(
             except (UnicodeDecodeError, TemplateError) as error:
                 raise TemplateError(f"expanding {kind} {file.name} failed: {error}") from None
         target = posixpath.normpath(posixpath.join(folder, file.name))  # an absolute name ignores the folder
-        uid, gid = _number(file.uid, file.name), _number(file.gid, file.name)
-        planned.append(PlannedFile(target, data, uid, gid, file.mode & 0o7777))
+        is_for_reader = file.uid == READER
+        uid, gid = (0, 0) if is_for_reader else (_number(file.uid, file.name), _number(file.gid, file.name))
+        planned.append(PlannedFile(target, data, uid, gid, file.mode & 0o7777, is_for_reader=is_for_reader))
     return planned
 
 
@@ -170,6 +173,15 @@ class FileStore:
                 Mount(type="bind", source=str(path), target=file.target, read_only=file.read_only, bind_options=options)
             )
         return mounts
+
+    def give(self, task_id: str, files: Sequence[PlannedFile], owner: tuple[int, int] | None) -> None:
+        """Give the written files that are for their reader to this owner. Without one, let everybody read them."""
+        for number, file in enumerate(files):
+            path = self.root / task_id / str(number)
+            if file.is_for_reader and owner is not None:
+                os.chown(path, *owner)
+            elif file.is_for_reader:
+                path.chmod(0o555 if file.mode & 0o100 else 0o444)
 
     def label(self, task_id: str, label: str) -> None:
         """Give a task's files the SELinux label of its container. As in Swarm, a failure is only logged, because a

@@ -14,10 +14,11 @@ import tarfile
 from collections.abc import Sequence
 from pathlib import Path
 
+from swarm_agent.model.service.container_labels import COPY
 from swarm_agent.model.specs import Mount, VolumeOptions
 from swarm_agent.model.volume.merged_folders import is_merged
 from swarm_agent.model.volume.project_folders import OWNER, is_data
-from swarm_agent.system.engine import EngineRefusal
+from swarm_agent.system.engine import EngineRefusal, suppress_refusal
 
 from .engine_calls import Engine
 from .files import confinement
@@ -34,8 +35,7 @@ async def hand_over(engine: Engine, container_id: str, mounts: Sequence[Mount], 
     if not data and not copies:
         return
     name, shift = (await engine.inspect(container_id)).config.user, confinement(await engine.info())
-    tables = [await _read(engine, container_id, path) if name else "" for path in ("/etc/passwd", "/etc/group")]
-    uid, gid = ids_of(name, *tables)
+    uid, gid = ids_of(name, *await read_accounts(engine, container_id)) if name else (0, 0)
     for copy in copies if uid else ():
         await asyncio.to_thread(_give_tree, copy, (uid + shift.uid, gid + shift.gid))
     for mount in data:
@@ -61,9 +61,25 @@ def ids_of(user: str, passwd: str, group: str) -> Ids:
     return uid, int(group_name) if group_name.isdecimal() else field(group, group_name, 2)
 
 
+async def read_accounts(engine: Engine, container_id: str) -> tuple[str, str]:
+    """Return a container's /etc/passwd and /etc/group. Raises EngineError.
+
+    The engine reads no file of a container that has a mount at a link, such as /etc/localtime. A container of the same
+    image without mounts then stands in."""
+    with contextlib.suppress(EngineRefusal):
+        return await _read(engine, container_id, "/etc/passwd"), await _read(engine, container_id, "/etc/group")
+    image = (await engine.inspect(container_id)).image
+    body = {"Image": image, "Entrypoint": ["never-started"], "HostConfig": {"NetworkMode": "none"}}
+    bare = await engine.create(f"{COPY}accounts-{container_id[:12]}", body)
+    try:
+        return await _read(engine, bare, "/etc/passwd"), await _read(engine, bare, "/etc/group")
+    finally:
+        await engine.remove(bare)
+
+
 async def _read(engine: Engine, container_id: str, path: str) -> str:
     """A text file of a container; "" if it has none."""
-    with contextlib.suppress(EngineRefusal, tarfile.TarError):
+    with suppress_refusal(404), contextlib.suppress(tarfile.TarError):
         data = b""
         async with engine.stream("GET", f"/containers/{container_id}/archive", {"path": path}) as content:
             while len(data) < LARGEST_TABLE and (piece := await content.readany()):

@@ -23,6 +23,7 @@ from swarm_agent.volumes.errors import VolumeError
 from . import task_state
 from .activating import WATCH_PERIOD, activate_task, is_start_watched, read_start_seconds, watch_listeners
 from .observe import ContainerPhase, HealthState, endpoint_row
+from .setting_up import adopt_notes, await_setup, explain_end
 from .starting import prepare_container, start_container
 from .stopping import RETRY_SECONDS, remove_task, stop_container, withdraw_row
 from .task_state import Decision, Step
@@ -48,11 +49,11 @@ class Runner(TrackedTask):
     def pending_work(self) -> PendingWork | None:
         """None while the task waits for the managers, or for its program to end or become healthy."""
         step = Step.STOP if self.leaving else task_state.decide(self.facts()).step
-        if step is Step.WAIT:
+        if step in (Step.WAIT, Step.AWAIT_SETUP):
             return None
         allowance = 0.0
         if step in (Step.STOP, Step.STOP_UNHEALTHY):
-            allowance = self.task.spec.container.stop_grace_seconds
+            allowance = self.task.spec.container.longest_stop_seconds
         elif step is Step.ACTIVATE:
             allowance = read_start_seconds(self.task)
         mark = step, self.status.state, self.status.err, self.fetching and self.host.puller.advances
@@ -69,6 +70,9 @@ class Runner(TrackedTask):
                 if self.leaving:
                     await remove_task(self)
                     return
+                if self.view is not None and not self.knows_notes:
+                    await adopt_notes(self, self.view)
+                    self.knows_notes = True
                 decision = task_state.decide(self.facts())
                 if decision.step is Step.WAIT:
                     await self._wait()
@@ -107,6 +111,8 @@ class Runner(TrackedTask):
         view = self.view
         if decision.step in (Step.PREPARE, Step.START) and RUN_OF in self.task.service_labels:
             await asyncio.to_thread(RESERVE.free_portion)  # a run may be the repair of a full disk
+        if self.setup is not None and decision.state.is_terminal:
+            decision = await explain_end(self, decision)
         match decision.step:
             case Step.REPORT if decision.state.is_terminal and folder_images(self.task.spec):
                 self.report(decision, await self._written() if view else ())
@@ -129,6 +135,8 @@ class Runner(TrackedTask):
                 self.row = msgspec.structs.replace(endpoint_row(self.task, view, active=False), early=True)
                 await self.host.networks.activate(self.row)
                 self.report(decision)
+            case Step.AWAIT_SETUP if view is not None and self.setup is not None:
+                await await_setup(self, view, self.setup)
             case Step.ACTIVATE if view is not None:
                 await activate_task(self, view)
             case Step.STOP if view is not None:

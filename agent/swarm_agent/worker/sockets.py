@@ -76,7 +76,7 @@ class Socket:
 
 async def until_listening(pid: int, ports: Collection[int], timeout: float) -> bool:
     """Wait until a server listens on one of the ports. Returns False after `timeout` seconds."""
-    return await _poll(pid, timeout, lambda found: not listening(found).isdisjoint(ports), times=1)
+    return await _poll(pid, timeout, lambda found: any(port in ports for port in listening(found)), times=1)
 
 
 async def snapshot(pid: int) -> Sequence[Socket] | None:

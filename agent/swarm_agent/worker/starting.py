@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import time
 from collections.abc import AsyncIterator, Coroutine, Mapping
 from dataclasses import replace
 from functools import partial
@@ -26,8 +27,9 @@ from swarm_agent.system.engine import EngineError, EngineRefusal
 from swarm_agent.system.resolvers import default_search
 from swarm_agent.volumes.errors import VolumeBusy, VolumeError
 
-from . import container_config, owners, start_period, subpaths, task_state, templates
+from . import container_config, owners, private_files, setting_up, start_period, subpaths, task_state, templates
 from .content import as_volume
+from .data_notes import keeps_notes
 from .files import Confinement, FilesError, MissingDependency, confinement, plan_files
 from .gotemplate import TemplateError
 from .observe import ContainerPhase, ContainerView, view_of
@@ -107,8 +109,7 @@ async def _create(tracked: TrackedTask, spec: ContainerSpec, values: Mapping[str
                 tracked, msgspec.structs.replace(spec, image=image, mounts=own + mounts), networks
             )
             await host.log_limit.add_to(body)
-            extra = start_within(task.service_labels)
-            await start_period.extend(host.engine, body, extra, is_update=bool(task.update))
+            await _plan_start(tracked, body)
             created = await host.engine.create(task.name, body)
     except EngineRefusal as error:
         if error.status != 409:
@@ -127,10 +128,23 @@ async def _create(tracked: TrackedTask, spec: ContainerSpec, values: Mapping[str
                 await asyncio.to_thread(store.label, task.id, label)
         copies = [await host.contents.folder(task, mount.source) for mount in content_mounts(task.spec)]
         await owners.hand_over(host.engine, created, spec.mounts, copies)
+        await private_files.hand_over(host.engine, created, spec, host.files, task.id, files)
     except (EngineRefusal, VolumeError, OSError):
         await host.engine.remove(created)
         raise
-    tracked.set_view(ContainerView(created, ContainerPhase.CREATED, hostname=spec.hostname))
+    tracked.set_view(ContainerView(created, ContainerPhase.CREATED, hostname=body.get("Hostname", "")))
+    tracked.knows_notes = True
+
+
+async def _plan_start(tracked: TrackedTask, body: dict[str, Any]) -> None:
+    """Add what depends on the task's data and its image: the host name, and the times of the health check."""
+    task, engine = tracked.task, tracked.host.engine
+    if not keeps_notes(task) and not start_within(task.service_labels):
+        return
+    image = await engine.read_image_config(body["Image"])
+    is_first = keeps_notes(task) and await setting_up.review_data(tracked, body, image)
+    tracked.first_probe = start_period.find_first_probe(body.get("Healthcheck", {}), image.get("Healthcheck") or {})
+    start_period.extend(task, body, image, engine.api_version, is_first=is_first)
 
 
 async def _fetch(tracked: TrackedTask, spec: ContainerSpec) -> tuple[str, dict[str, str]]:
@@ -203,7 +217,10 @@ async def start_container(tracked: TrackedTask, view: ContainerView) -> None:
         await _stage(tracked)
         async with _guard_volumes(tracked, starting=True):
             await tracked.host.merged.bring(tracked.task)
+            if keeps_notes(tracked.task):
+                await setting_up.note_start(tracked, view.hostname)
             await tracked.host.engine.start(view.id)
+        tracked.started_at = time.monotonic()
         await tracked.inspect()
     except VolumeError as error:
         tracked.fail(str(error))

@@ -26,6 +26,7 @@ class Step(enum.Enum):
     START = "start"  # start the container, then inspect it
     ANNOUNCE = "announce"  # announce its addresses to the other hosts before it starts
     OPEN_EARLY = "open early"  # let other tasks reach it before it is healthy, and report that it has started
+    AWAIT_SETUP = "set up"  # wait until its program has initialised its data
     ACTIVATE = "activate"  # enable traffic
     WITHDRAW = "withdraw"  # the container exited: remove its row from the gossip
     STOP = "stop"  # disable traffic, send the stop signal, kill after the grace period
@@ -44,7 +45,7 @@ class Decision:
 class TaskFacts:
     """`networked`: it has addresses of its own on cluster networks. `announced`: peers know them. `active`: peers may
     send traffic to it. `unhealthy`: we stopped it because its healthcheck failed. `opens_early`: OPEN_EARLY is due
-    unless it is healthy."""
+    unless it is healthy. `sets_up`: its program initialises empty data."""
 
     state: TaskState
     desired: TaskState
@@ -54,6 +55,7 @@ class TaskFacts:
     active: bool = False
     unhealthy: bool = False
     opens_early: bool = False
+    sets_up: bool = False
 
 
 WAIT = Decision(Step.WAIT)
@@ -104,6 +106,8 @@ def _alive(facts: TaskFacts) -> Decision:
         return failed(facts.state, "task: container was never started")
     if view.life is ContainerPhase.ENDED:
         return _finish(facts, view)
+    if facts.sets_up:
+        return Decision(Step.AWAIT_SETUP)
     if view.health is HealthState.UNHEALTHY:
         return Decision(Step.STOP_UNHEALTHY)
     if view.health not in (HealthState.NONE, HealthState.HEALTHY) and facts.state is TaskState.STARTING:

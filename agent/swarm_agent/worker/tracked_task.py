@@ -19,7 +19,7 @@ import msgspec
 
 from swarm_agent.model import times
 from swarm_agent.model.network.rows import EndpointRow
-from swarm_agent.model.objects import Config, Node, ObservedEnd, PortStatus, Secret, Task, TaskStatus
+from swarm_agent.model.objects import Config, ContainerStatus, Node, ObservedEnd, PortStatus, Secret, Task, TaskStatus
 from swarm_agent.model.service.ends import OF_MEMORY, EndCause
 from swarm_agent.model.service.extensions import follows_compose
 from swarm_agent.model.specs import read_memory_limit
@@ -27,12 +27,15 @@ from swarm_agent.model.states import TaskState
 from swarm_agent.system.background import end
 from swarm_agent.system.engine import EngineRefusal, suppress_refusal
 from swarm_agent.volumes.local_volumes import LocalVolumes
+from swarm_client.rules.programs import SETTING_UP
 
 from . import container_config, firewall_errors, task_state
 from .content import ContentCopies
+from .data_notes import DataNotes
 from .ending import judge_failure
 from .engine_calls import Container, Engine
 from .files import FileStore
+from .first_start import Setup
 from .listeners import ListenerWatch
 from .log_limit import LogLimit
 from .memory_kills import MemoryKills
@@ -79,6 +82,7 @@ class RunnerContext:
     contents: ContentCopies
     merged: MergedFolders
     log_limit: LogLimit
+    notes: DataNotes
     hostname: str
     node: Node
     resolvers: Callable[[Task], list[str]]
@@ -111,6 +115,10 @@ class TrackedTask:
         self.leaving = False
         self.listeners = ListenerWatch()
         self.awaited_since = math.inf  # monotonic; when the wait for its routed ports began
+        self.started_at = -math.inf  # monotonic; when this process started its container
+        self.first_probe = 0  # nanoseconds after which Compose would first have run its health check
+        self.knows_notes = False  # those of its data; `setup` follows from them
+        self.setup: Setup | None = None  # until its program has initialised its data
         self.fetching = False
         self.was_killed = self.was_undrained = False  # see ObservedEnd
         self.woken = asyncio.Event()
@@ -176,6 +184,7 @@ class TrackedTask:
             active=self.row is not None and self.row.active,
             unhealthy=self.unhealthy,
             opens_early=follows_compose(self.task.service_labels) and not (self.row is not None and self.row.early),
+            sets_up=self.setup is not None,
         )
 
     def report(self, decision: Decision, written: Sequence[str] = ()) -> None:
@@ -189,6 +198,8 @@ class TrackedTask:
                 end=self._observe_end(decision),
                 start=self.listeners.record or self.status.start,
             )
+        if decision.message == SETTING_UP and self.view is not None:  # with its process, its dependents would start
+            status = msgspec.structs.replace(status, container_status=ContainerStatus(container_id=self.view.id))
         self.status = status
         if decision.state.rank >= TaskState.RUNNING.rank:
             log.info("task %s (%s): %s %s", self.task.id, self.task.name, decision.state, decision.err)

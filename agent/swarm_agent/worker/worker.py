@@ -35,6 +35,7 @@ from swarm_agent.volumes.local_volumes import LocalVolumes
 
 from .container_config import NODE_ID_LABEL, TASK_ID_LABEL, TASK_LABEL, host_ports
 from .content import ContentCopies
+from .data_notes import DataNotes
 from .engine_calls import Container, Engine, Event
 from .files import FileStore
 from .log_limit import LogLimit
@@ -63,7 +64,7 @@ ACTIONS = ("start", "health_status", "unpause", "kill", "die", "destroy")  # the
 HARMLESS_SIGNALS = ("1", "10", "12")
 START_SECONDS = 10.0  # how long `start` waits for an engine that accepts connections but does not respond
 HALT_GRACE = 10  # seconds that tasks get to end when the node was removed
-LEAVE_SECONDS = 30.0  # how long `remove_all` waits for tasks to end
+LEAVE_SECONDS = 40.0  # how long `remove_all` waits for tasks to end
 LEAVE_ENGINE_SECONDS = 5.0  # how long it waits for an unavailable engine
 
 
@@ -87,6 +88,7 @@ class Worker:
     def __post_init__(self) -> None:
         self._file = StateFile(self.state_dir / STATE_FILE, self.node_id)
         self.contents = ContentCopies(self.engine, self._needing_content, lambda image: self.images.present(image))
+        self.notes = DataNotes(self.state_dir)
         self._host = RunnerContext(
             engine=self.engine,
             networks=self.networks,
@@ -96,6 +98,7 @@ class Worker:
             contents=self.contents,
             merged=MergedFolders(self.engine, self.contents),
             log_limit=LogLimit(self.engine, LOG_PROBE + self.node_id),
+            notes=self.notes,
             hostname=self.hostname,
             node=Node(id=self.node_id),
             resolvers=self.resolvers,

@@ -59,11 +59,12 @@ async def test_a_port_that_loses_its_address_becomes_public(upgraded, project, s
 
 @pytest.mark.parametrize("mode", ["stack", "compose"])
 @pytest.mark.parametrize("port", ["5432:5432", "15432:5432", "5432"])
-async def test_each_plan_warns_about_a_database(upgraded, project, stack, mode, port):
+async def test_a_plan_that_changes_a_database_warns_about_its_port(upgraded, project, stack, mode, port):
     write(project, f"ports: ['{port}']")
-    for check in (True, False, False):
+    for check in (True, False):
         [warning] = [it for it in map(str, (await stack(mode, check=check))["warnings"]) if "PostgreSQL" in it]
         assert "compose.yaml:5" in warning and "`swarm forward db 5432`" in warning
+    assert "PostgreSQL" not in str((await stack(mode)).get("warnings"))
 
 
 @pytest.mark.parametrize("port", ["127.0.0.1:5432:5432", "0.0.0.0:5432:5432", "5432:5432/udp", "8080:80"])

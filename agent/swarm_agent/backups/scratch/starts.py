@@ -26,8 +26,9 @@ from swarm_agent.model.volume.volume_messages import NeededImage
 from swarm_agent.system.engine import EngineRefusal
 from swarm_agent.volumes import programs
 from swarm_agent.volumes.errors import VolumeError
-from swarm_agent.worker import owners, templates
+from swarm_agent.worker import host_names, owners, private_files, templates
 from swarm_agent.worker.content import ContentCopies
+from swarm_agent.worker.data_notes import DataNotes, locate_data, name_note
 from swarm_agent.worker.engine_calls import Engine
 from swarm_agent.worker.files import FilesError, FileStore, confinement, plan_files
 from swarm_agent.worker.gotemplate import TemplateError
@@ -56,6 +57,7 @@ class ProofTools:
     fetch: Callable[[NeededImage], Awaitable[str]]
     contents: ContentCopies
     files: FileStore
+    notes: DataNotes
 
     @classmethod
     def beside(cls, worker: Worker, name: str = "proofs") -> ProofTools:
@@ -66,7 +68,7 @@ class ProofTools:
             reference = image_reference(needed.image)
             return await worker.images.present(reference) or reference
 
-        return cls(worker.engine, fetch, worker.contents, FileStore(worker.run_dir / name))
+        return cls(worker.engine, fetch, worker.contents, FileStore(worker.run_dir / name), worker.notes)
 
 
 @dataclass(frozen=True, slots=True)
@@ -109,7 +111,15 @@ class ServiceStarts:
     async def _spec(self) -> ContainerSpec:
         task = self.copy.task
         spec = templates.expand_spec(task.spec.container, self._values())
-        return replace(spec, image=await self.tools.fetch(NeededImage(spec.image, task.registry_auth)))
+        image = await self.tools.fetch(NeededImage(spec.image, task.registry_auth))
+        return replace(spec, image=image, hostname=spec.hostname or await self._choose_hostname())
+
+    async def _choose_hostname(self) -> str:
+        """Return the name that a task would get on the restored data."""
+        task = self.copy.task
+        live = await locate_data(self.tools.engine, task)
+        places = [dataclasses.replace(it, root=self.restored[it.source]) for it in live if it.source in self.restored]
+        return host_names.choose_name(task, await self.tools.notes.read(name_note(task), places))
 
     async def _compare(self, spec: ContainerSpec) -> ProofResult:
         places = {name: self.folder / f"control-{number}" for number, name in enumerate(self.restored)}
@@ -170,6 +180,7 @@ class ServiceStarts:
             if root.selinux and (label := (await engine.inspect(created)).mount_label):
                 await programs.run("chcon", "-R", "--", label, *(it.source for it in own if it.type == "bind"))
             await owners.hand_over(engine, created, (), folders)
+            await private_files.hand_over(engine, created, spec, self.tools.files, task.id, files)
             result = await watching.observe(engine, created, wanted, has_own_limit=0 < limit <= spare)
         except EngineRefusal as error:  # as after `docker container prune`
             raise headroom.Postponed(f"the engine lost the proof's container: {error}") from None

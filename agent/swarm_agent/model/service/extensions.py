@@ -24,7 +24,7 @@ from swarm_agent.model import limits
 from swarm_agent.model.base import Object, always
 from swarm_agent.model.specs import EndpointSpec, PortConfig
 from swarm_agent.model.times import SECOND
-from swarm_client.rules import job_labels
+from swarm_client.rules import file_owners, job_labels, programs
 
 from . import depends_on
 from .cron import NEVER, Schedule
@@ -271,6 +271,8 @@ READERS: dict[str, Callable[[str], Any]] = {
     COMPOSE: read_bool,
     LINKS: read_links,
     START_WITHIN: read_duration,
+    programs.LABEL: programs.parse_label,
+    file_owners.PRIVATE: read_bool,
     CRON: _read_schedule,
     job_labels.MANUAL: read_bool,
     job_labels.COMPOSE_JOB: read_bool,

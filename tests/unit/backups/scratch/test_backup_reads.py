@@ -60,7 +60,7 @@ class ReadingNode:
         self.site, self.node_id, self.data_of, self.volumes, self.workload = site, host.name, host.data_of, self, self
         idle = SimpleNamespace(list_containers=find_nothing, remove=find_nothing, release=find_nothing)
         self.reads = HostReads(
-            ProofTools(idle, None, idle, FileStore(host.home / "run")), host.root, host.home / "read"
+            ProofTools(idle, None, idle, FileStore(host.home / "run"), None), host.root, host.home / "read"
         )
 
     def manager(self):

@@ -12,7 +12,7 @@ from pathlib import Path
 STATE_FOLDERS = ("certificates", "images", "raft", "router", "worker")
 STATE_FILES = ("state.json", "state.json.new", "raft-keys.json", "raft-keys.json.new")
 ORIGINALS = "swarm-originals"  # see moved_data.py
-_OWN_PREFIXES = ("swarm-reserve", ".swarm-agent-", ORIGINALS)
+_OWN_PREFIXES = ("swarm-reserve", "swarm-notes", ".swarm-agent-", ORIGINALS)
 
 
 def _list_names(folder: str) -> list[str]:

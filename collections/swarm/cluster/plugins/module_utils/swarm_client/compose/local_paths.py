@@ -19,6 +19,7 @@ from ..resources.blobs import LARGEST
 from ..rules.markers import DESKTOP_FILES
 from .build_context import find_mask
 from .content import CannotTravel, Content, MergedFiles, TooLarge
+from .file_modes import describe_privacy
 from .folder_files import GitFailed, Selection, find_sparse_omission, list_files
 from .folder_kinds import Folder, Folders, Recall, is_inside, resolve_mount_source
 from .nodes import Node
@@ -249,7 +250,8 @@ class LocalPaths:
             item["source"], path, self._objects.project.read_sent_file(item.replace_value(path))
         )
         mode = "0555" if path not in self._objects.project.stand_ins and os.stat(path).st_mode & 0o100 else "0444"
-        return {**config, "target": target, "uid": "0", "gid": "0", "mode": mode}
+        privacy = describe_privacy(path, self._objects.project)
+        return {**config, "target": target, "uid": "0", "gid": "0", "mode": mode, **privacy}
 
 
 def _list_config_files(root: str, skipped: list[str]) -> list[str] | None:

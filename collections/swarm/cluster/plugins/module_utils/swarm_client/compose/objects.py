@@ -13,6 +13,7 @@ from ..resources.blobs import LARGEST
 from ..resources.previews import advise_variables
 from ..resources.stack import NAMESPACE
 from ..rules.pages import decode_page
+from .file_modes import describe_privacy
 from .nodes import Node, suggest_word
 from .project import Project
 
@@ -101,7 +102,10 @@ class Objects:
         key = item.get("source")
         if not key:
             raise item.make_error("the entry needs a source")
-        self.add_blob(kind, key, self.find_declaration(kind, key, item))
+        declared = self.find_declaration(kind, key, item)
+        self.add_blob(kind, key, declared)
+        states_nothing = all(item.get(name) is None for name in ("uid", "gid", "mode"))
+        follows_file = declared["file"] and states_nothing and not self.stack_file
         return {
             "key": key,
             "name": self.blobs[kind][key]["name"],
@@ -109,6 +113,7 @@ class Objects:
             "uid": item.get("uid", "0"),
             "gid": item.get("gid", "0"),
             "mode": f"{item.get('mode', 0o444):04o}",
+            **(describe_privacy(declared.get("file"), self.project) if follows_file else {}),
         }
 
     def add_blob(self, kind: str, key: str, entry: Node) -> None:

@@ -10,14 +10,17 @@ from ..resources.origins import Entry
 from ..resources.patch import labels_of, read
 from ..resources.stack import KINDS, NAMESPACE
 from ..resources.survey import HostSurvey
+from ..rules import programs
 
 LEVEL = 4
 """The feature level with kept folders, project folders, and tasks that follow Compose."""
-BUILDS = "swarm-build/"
+BUILDS = programs.BUILDS
 SLOT = re.compile(r"\{\{\s*\.Task\.Slot\s*\}\}")
 SERVICE_NAME = re.compile(r"\{\{\s*\.Service\.Name\s*\}\}")
 FILES, NO_FILES = "swarm.volumes.files", "none"
 """On the mount of a merged folder: the image with its files. The agent's model/volume/merged_folders.py explains it."""
+FileOwner = tuple[int, int, int]
+"""A file's uid, gid and mode."""
 
 
 def name_repository(stack: str) -> str:
@@ -97,6 +100,7 @@ class State:
     history: list[Entry] = field(default_factory=list)
     departed: dict[str, Json] = field(default_factory=dict)  # services of the last kept deployment that are gone
     contested_names: frozenset[tuple[str, str]] = frozenset()  # of secrets and configs, each with its kind
+    moved_files: dict[str, dict[str, FileOwner]] = field(default_factory=dict)  # by service and target; private ones
     survey: tuple[HostSurvey, ...] = ()  # what the cluster did not create; empty with a manager before 0.9
 
     def is_own(self, item: Json) -> bool:

@@ -25,9 +25,11 @@ from ..deploy.data.project_folders import format_folder
 from ..deploy.desired import COMPOSE_LABEL
 from ..deploy.plan.restarts import Restart, needs_double_room, predict_restart, starts_or_stops
 from ..deploy.progress import CRON_LABEL
+from ..deploy.state import SLOT
 from ..resources.origins import Origin
-from ..resources.patch import labels_of
+from ..resources.patch import labels_of, read
 from ..resources.service_values import mode_of
+from ..rules.folders import is_inside
 from ..rules.label_rules import Place
 from ..rules.label_table import TABLE
 
@@ -88,15 +90,34 @@ def _format_change(change: Change) -> Iterator[str]:
             yield f"- {change.kind} {change.name}"
         case DeclareService(current=None, after=new):
             yield f"+ service {change.name}" + ("" if new["mode"] == "replicated" else f" ({new['mode']})")
+            new = {**new, "mounts": _describe_mounts(new.get("mounts"), change.spec)}
             yield from (f"+     {key}: {_format_value(new[key])}" for key in _NEW_SERVICE if new.get(key))
             labels = filter(_is_of_interest, new["labels"])
             yield from (f"+     {name}: {new['labels'][name]}" for name in labels)
         case DeclareService():
             yield f"~ service {change.name}{_describe_effect(change)}"
             for key, value in change.after.items():
-                yield from _diff_option(key, change.before.get(key), value)
+                old = change.before.get(key)
+                if key == "mounts":
+                    old, value = (
+                        _describe_mounts(old, read(change.current, "Spec")),
+                        _describe_mounts(value, change.spec),
+                    )
+                yield from _diff_option(key, old, value)
             if needs_double_room(change):
                 yield "      It switches all replicas at once, so it needs room for twice the replicas."
+
+
+def _describe_mounts(mounts: list[str] | None, spec: Json) -> list[str]:
+    """Return the mounts as the user knows them: without templates, and with the files that lie on a tmpfs."""
+    slot = "1" if read(spec, "Mode.Replicated.Replicas") in (0, 1) else "N"
+    files = [read(it, "File.Name") or "" for it in read(spec, "TaskTemplate.ContainerSpec.Configs") or ()]
+    texts = []
+    for text in mounts or ():
+        kind, _space, target = text.partition(" :")
+        has_files = kind == "tmpfs" and any(is_inside(file, target) for file in files)
+        texts.append(f"files {target}" if has_files else SLOT.sub(slot, text).replace(" :", " ", 1))
+    return texts
 
 
 def _describe_effect(change: DeclareService) -> str:

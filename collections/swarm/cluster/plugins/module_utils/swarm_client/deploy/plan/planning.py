@@ -31,6 +31,7 @@ from ..state import LEVEL, Image, State, list_mounts
 from ..traffic import guards, public_ports, route_moves
 from . import hosts, last_steps
 from .objects import plan_objects, plan_removals
+from .private_files import apply_file_owners
 from .services import LINKS_LABEL, loses_schedule, plan_service
 from .stack_files import plan_stack_file
 
@@ -44,7 +45,7 @@ def make_plan(desired: Desired, state: State, options: Options) -> Plan:
     plan.findings += backup_plans.reject_stack_file_backups(desired) if desired.stack_file else []
     plan.findings += [it.to_warning() for it in guards.check_guards(plan)]
     plan.findings += guards.warn_of_older_agents(state, plan)
-    plan.findings += public_ports.warn_of_open_databases(desired, state, plan)
+    plan.findings += public_ports.warn_of_open_databases(desired, plan)
     for short, change in plan.services.items():
         plan.findings += backup_plans.check_backup_labels(state.find_spec(short), change.spec, state.level)
     for short in (it for it in desired.services if loses_schedule(it, desired, state)):
@@ -80,6 +81,7 @@ def _plan_project(desired: Desired, state: State, options: Options) -> Plan:
         is_untested = declared or history.list_since_success(state.history)
         repeat = Repeat.SMOKE_TEST if short in tests and is_untested else None
         given["mounts"] = [merges.complete_mount(short, mount, state, options) for mount in given["mounts"]]
+        given = apply_file_owners(short, given, state, plan)
         if _keeps_its_mode(short, desired, state, plan) and (
             change := plan_service(short, given, names, desired, state, repeat)
         ):

@@ -13,37 +13,11 @@ from dataclasses import dataclass
 from ...api.answers import Json
 from ...resources.patch import labels_of, read
 from ...rules.findings import Finding, Severity
+from ...rules.programs import BY_PORT
 from ..changes import Plan
 from ..desired import Desired
 from ..state import State
 from .guards import OPEN
-
-DATABASES = {
-    1433: "SQL Server",
-    1521: "Oracle",
-    1883: "an MQTT broker",
-    2375: "the API of Docker",
-    2379: "etcd",
-    3306: "MySQL",
-    4222: "NATS",
-    5432: "PostgreSQL",
-    5672: "RabbitMQ",
-    5984: "CouchDB",
-    6333: "Qdrant",
-    6379: "Redis",
-    6432: "PgBouncer",
-    7687: "Neo4j",
-    7700: "Meilisearch",
-    8086: "InfluxDB",
-    9042: "Cassandra",
-    9092: "Kafka",
-    9200: "Elasticsearch",
-    11211: "Memcached",
-    15672: "RabbitMQ",
-    26257: "CockroachDB",
-    27017: "MongoDB",
-}
-"""The usual TCP ports of databases, caches and queues."""
 
 _PRIVATE = [
     ipaddress.IPv4Network(it)
@@ -65,7 +39,8 @@ class PublicPort:
     @property
     def database(self) -> str:
         """Return the server that usually has this port, or ""."""
-        return DATABASES.get(self.target, DATABASES.get(self.published, "")) if self.protocol == "tcp" else ""
+        program = BY_PORT.get(self.target) or BY_PORT.get(self.published)
+        return program.title if program and self.protocol == "tcp" else ""
 
 
 def list_port_addresses(service: Json, port: Json) -> list[str]:
@@ -148,7 +123,7 @@ def describe_opened_ports(state: State, plan: Plan) -> list[str]:
 
 
 def _describe_open_database(short: str, port: PublicPort) -> str:
-    number = port.target if port.target in DATABASES else port.published
+    number = port.target if port.target in BY_PORT else port.published
     return (
         f"{_format_range([port])} of {short} is open to everyone {port.where}, "
         f"and {number} is the port of {port.database}. "
@@ -168,12 +143,11 @@ def _advise_closing(short: str, port: PublicPort) -> str:
     )
 
 
-def warn_of_open_databases(desired: Desired, state: State, plan: Plan) -> Iterator[Finding]:
-    """Yield a warning for each public port of a database, in each plan, unless the file names its address."""
-    for short, step in desired.steps.items():
-        spec = plan.services[short].spec if short in plan.services else state.find_spec(short)
-        for port in sorted(list_public_ports(spec)):
-            if port.database and port.target not in step.get("addressed_ports", ()):
+def warn_of_open_databases(desired: Desired, plan: Plan) -> Iterator[Finding]:
+    """Yield a warning for each public port of a database whose service changes, unless the file names its address."""
+    for short, change in plan.services.items():
+        for port in sorted(list_public_ports(change.spec)):
+            if port.database and port.target not in desired.steps[short].get("addressed_ports", ()):
                 fact = desired.prefix_place(short, "Ports", _describe_open_database(short, port))
                 subject = f"{desired.to_full_name(short)}:{port.target}"
                 yield Finding(OPEN, subject, fact, _advise_closing(short, port), Severity.WARNING)

@@ -1,0 +1,70 @@
+"""Recognises a task's first start on empty data, and the initialisation of a well-known database. Pure.
+
+The images of PostgreSQL, MySQL and MongoDB initialise only an empty folder, with a temporary server that no client can
+reach. After a failure, their next start skips the remaining scripts and is healthy. So the initialisation is noted with
+the data until it has ended (setting_up.py), and no task starts on data that still has this note.
+"""
+
+from __future__ import annotations
+
+import posixpath
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+from swarm_agent.model.objects import Task
+from swarm_client.rules import programs
+from swarm_client.rules.folders import clean_path, is_inside
+
+from .data_notes import DataPlace, name_service
+
+
+@dataclass(frozen=True, slots=True)
+class Setup:
+    """A possible initialisation of `places`. `is_certain`: the container's command is the server. Otherwise it may be
+    a wrapper around the server, or a client with the server's image."""
+
+    program: programs.Program
+    places: tuple[DataPlace, ...]
+    is_certain: bool
+
+
+def find_program(task: Task) -> programs.Program | None:
+    spec = task.spec.container
+    targets = [mount.target for mount in spec.mounts if not mount.read_only]
+    return programs.recognise_program(task.service_labels, [spec.image], targets)
+
+
+def plan_setup(task: Task, image: Mapping[str, Any], places: Sequence[DataPlace]) -> Setup | None:
+    """Return what the task would initialise if its data were empty. `image` is the image's `Config`."""
+    spec, program = task.spec.container, find_program(task)
+    if program is None or not program.servers:
+        return None
+    # The images' entrypoints put their own command in front of one that has only options.
+    arguments = spec.args if spec.args and not spec.args[0].startswith("-") else []
+    command = arguments or spec.command or image.get("Cmd") or [""]
+    is_certain = posixpath.basename(command[0]) in program.servers
+    variables = dict(entry.partition("=")[::2] for entry in (*(image.get("Env") or ()), *spec.env))
+    if folder := variables.get(program.folder_variable):
+        around = [place for place in places if is_inside(clean_path(folder), place.target)]
+        own = sorted(around, key=lambda place: len(place.target))[-1:]
+    else:
+        own = [place for place in places if any(is_inside(place.target, it) for it in program.folders)]
+        own = own or (list(places) if is_certain else [])
+    # Only an open port ends a wrapper's initialisation, and the agent sees none on the host's network.
+    has_own_ports = any(attachment.network.is_overlay for attachment in task.networks_attachments)
+    return Setup(program, tuple(own), is_certain) if is_certain or (own and has_own_ports) else None
+
+
+def describe_half_setup(task: Task, places: Sequence[DataPlace], hostname: str) -> str:
+    """Say that the data is incomplete, and how to go on."""
+    deletions = [
+        f"empty {place.source} on {hostname}" if place.source.startswith("/") else f"`swarm volume rm {place.source}`"
+        for place in places
+    ]
+    return (
+        f"the first start has not finished initialising {', '.join(place.source for place in places)}, and a second "
+        f"start would skip the rest. To start afresh: fix the cause, `swarm down {name_service(task)}` if the service "
+        f"still exists, {', '.join(deletions)}, and deploy again. To use the data as it is, deploy once with the label "
+        f"{programs.LABEL}={programs.NONE}"
+    )

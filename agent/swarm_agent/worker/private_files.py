@@ -1,0 +1,66 @@
+"""Gives a project's private files to the account that will read them.
+
+Their owner on the user's machine means nothing in a container. An image with a user cannot change it, so that user is
+the reader. An image that starts as root reads any file, but may switch to one of its accounts. If it has several, the
+file must stay readable for all, because any of them may need it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping, Sequence
+
+from swarm_agent.model.specs import ContainerSpec
+
+from .engine_calls import Engine
+from .files import FileStore, PlannedFile, confinement
+from .owners import Ids, ids_of, read_accounts
+
+NOBODY = 65534
+_OF_THE_SYSTEM = ("_apt", "Debian-exim", "guest", "messagebus", "ntp", "polkitd", "sshd", "tcpdump", "uuidd")
+_FIRST_OWN_UID = 100
+_LOW_ACCOUNTS = ("postgres", "mysql")  # Alpine and Red Hat give them ids below 100
+
+
+def choose_reader(spec: ContainerSpec, user: str, env: Mapping[str, str], passwd: str, group: str) -> Ids | None:
+    """Return the ids that must own a private file; None if that cannot be known. `user` is the container's."""
+    own = ids_of(user, passwd, group)
+    if own[0] or _lacks_capability(spec, "SETUID"):
+        return own
+    if _lacks_capability(spec, "DAC_OVERRIDE"):  # root could not read another account's file
+        return None
+    for prefix in ("P", "USER_"):  # of images that take their account from variables
+        uid, gid = (env.get(prefix + name, "") for name in ("UID", "GID"))
+        if uid.isdecimal():
+            return int(uid), int(gid if gid.isdecimal() else uid)
+    accounts = {row[0]: ids_of(row[0], passwd, "") for row in (line.split(":") for line in passwd.splitlines())}
+    added = {ids for name, ids in accounts.items() if _is_added(name, ids[0])}
+    if len(added) > 1:
+        return None
+    return min(added, default=None) or accounts.get("www-data") or accounts.get("nobody") or own
+
+
+def _is_added(name: str, uid: int) -> bool:
+    """Return whether an account was added for the image's program."""
+    is_of_the_system = name in _OF_THE_SYSTEM or name.startswith("systemd-") or uid == NOBODY
+    return (uid >= _FIRST_OWN_UID or name in _LOW_ACCOUNTS) and not is_of_the_system
+
+
+def _lacks_capability(spec: ContainerSpec, name: str) -> bool:
+    added, dropped = (
+        {it.upper().removeprefix("CAP_") for it in one} for one in (spec.capability_add, spec.capability_drop)
+    )
+    return not added & {name, "ALL"} and bool(dropped & {name, "ALL"})
+
+
+async def hand_over(
+    engine: Engine, container_id: str, spec: ContainerSpec, store: FileStore, task_id: str, files: Sequence[PlannedFile]
+) -> None:
+    """Set the owner of those written files that have none yet, before their container starts."""
+    if not any(file.is_for_reader for file in files):
+        return
+    config, shift = (await engine.inspect(container_id)).config, confinement(await engine.info())
+    env = dict(entry.partition("=")[::2] for entry in config.env or ())
+    reader = choose_reader(spec, config.user, env, *await read_accounts(engine, container_id))
+    owner = (reader[0] + shift.uid, reader[1] + shift.gid) if reader else None
+    await asyncio.to_thread(store.give, task_id, files, owner)

@@ -1,0 +1,160 @@
+"""Keeps the notes of a task's data (data_notes.py), and waits while a database initialises it (first_start.py)."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import time
+from collections.abc import Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import msgspec
+
+from swarm_agent.model.states import TaskState
+from swarm_agent.volumes.errors import VolumeError
+from swarm_client.rules.programs import SETTING_UP
+
+from . import host_names, sockets
+from .data_notes import DataPlace, keeps_notes, locate_data, name_note
+from .first_start import Setup, describe_half_setup, plan_setup
+from .observe import ContainerView, HealthState, endpoint_row
+from .task_state import Decision, Step
+from .tracked_task import TrackedTask
+
+log = logging.getLogger(__name__)
+
+POLL = 0.2  # seconds between two looks at an initialisation
+FIRST_FILE = 5.0  # seconds after which a program that has written nothing counts as a client of the database
+LAST_START = 60.0  # seconds for the real server to listen, and to pass a health check that has failed meanwhile
+_INITS = ("docker-init", "tini", "dumb-init")
+
+
+async def _have_files(places: Sequence[DataPlace]) -> bool:
+    return await asyncio.to_thread(lambda: any(place.may_have_files() for place in places))
+
+
+async def review_data(tracked: TrackedTask, body: dict[str, Any], image: dict[str, Any]) -> bool:
+    """Give the container its host name, and return whether this is a first start. `image` is the image's `Config`.
+
+    Raises VolumeError if the data is half set up."""
+    task = tracked.task
+    places = await locate_data(tracked.host.engine, task)
+    notes = await tracked.host.notes.read(name_note(task), places)
+    if hostname := host_names.choose_name(task, notes):
+        body["Hostname"] = hostname
+    setup = plan_setup(task, image, places)
+    tracked.setup = setup if setup and not await _have_files(setup.places) else None
+    if setup and not tracked.setup:
+        marked = [place for place, note in zip(places, notes, strict=True) if note and note.is_half_set_up]
+        if marked:
+            raise VolumeError(describe_half_setup(task, marked, tracked.host.hostname))
+    is_new = bool(places) and not any(notes) and not task.update
+    return tracked.setup is not None or (is_new and not await _have_files(places))
+
+
+async def note_start(tracked: TrackedTask, hostname: str) -> None:
+    """Write the notes just before a container starts, when its volumes exist. Raises VolumeError."""
+    task, notes = tracked.task, tracked.host.notes
+    places = await locate_data(tracked.host.engine, task)
+    name: dict[str, Any] = {"hostname": hostname} if host_names.needs_name(task) else {}
+    targets = {place.target for place in tracked.setup.places} if tracked.setup else set()
+    own = tuple(place for place in places if place.target in targets)
+    # A task that was prepared in advance may find the data of its predecessor.
+    if tracked.setup and await _have_files(own):
+        tracked.setup = None
+        if any(note and note.is_half_set_up for note in await notes.read(name_note(task), own)):
+            raise VolumeError(describe_half_setup(task, own, tracked.host.hostname))
+    try:
+        for place in places:
+            await notes.change(name_note(task), [place], is_half_set_up=bool(tracked.setup) and place in own, **name)
+    except OSError as error:  # a full disk must not keep a task from starting
+        log.warning("task %s: cannot note its start beside its data: %s", task.id, error)
+    tracked.setup = replace(tracked.setup, places=own) if tracked.setup else None
+
+
+async def adopt_notes(tracked: TrackedTask, view: ContainerView) -> None:
+    """Take up a container that another process has created, perhaps an agent that kept no notes."""
+    task, host = tracked.task, tracked.host
+    if not keeps_notes(task) or tracked.status.state.is_terminal:
+        return
+    places = await locate_data(host.engine, task)
+    if host_names.needs_name(task) and view.hostname:
+        try:
+            await host.notes.change(name_note(task), places, on_host=True, hostname=view.hostname)
+        except OSError as error:
+            log.warning("task %s: cannot note its host name, so its next task may get another: %s", task.id, error)
+    if tracked.status.state is TaskState.STARTING:
+        setup = plan_setup(
+            task, await host.engine.read_image_config((await host.engine.inspect(view.id)).image), places
+        )
+        notes = await host.notes.read(name_note(task), setup.places if setup else ())
+        is_begun = any(note and note.is_half_set_up for note in notes)
+        tracked.setup = setup if setup and (is_begun or not await _have_files(setup.places)) else None
+
+
+async def await_setup(tracked: TrackedTask, view: ContainerView, setup: Setup) -> None:
+    """Wait for the end of an initialisation, however long it takes. Its health check says nothing until then."""
+    if tracked.row is not None and not tracked.row.early:  # its scripts may need its own name
+        tracked.row = msgspec.structs.replace(endpoint_row(tracked.task, view, active=False), early=True)
+        await tracked.host.networks.activate(tracked.row)
+    tracked.report(Decision(Step.REPORT, TaskState.STARTING, SETTING_UP))
+
+    def runs() -> bool:
+        return tracked.view is not None and tracked.view.life is view.life
+
+    is_server = await tracked.interruptible(_until_initialised(view.pid, setup), still=runs)
+    await finish_setup(tracked)
+    if is_server:
+        await tracked.interruptible(_until_serving(tracked, view.pid), still=runs)
+    tracked.report(Decision(Step.REPORT, TaskState.STARTING, "starting"))
+
+
+async def finish_setup(tracked: TrackedTask) -> None:
+    """Raises OSError."""
+    if tracked.setup is not None:
+        await tracked.host.notes.change(name_note(tracked.task), tracked.setup.places, is_half_set_up=False)
+        tracked.setup = None
+
+
+async def explain_end(tracked: TrackedTask, decision: Decision) -> Decision:
+    """Return the report of a task that has ended during its initialisation."""
+    if decision.state is TaskState.COMPLETE and not (tracked.setup and tracked.setup.is_certain):
+        await finish_setup(tracked)  # a one-shot service has filled the folder
+    elif tracked.setup and tracked.setup.places and decision.err and await _have_files(tracked.setup.places):
+        advice = describe_half_setup(tracked.task, tracked.setup.places, tracked.host.hostname)
+        return replace(decision, err=f"{decision.err}; {advice}")
+    return decision
+
+
+async def _until_initialised(pid: int, setup: Setup) -> bool:
+    """Wait until the entrypoint has become the server, or a port is open. Return False if it is no server at all."""
+    began = time.monotonic()
+    while await asyncio.to_thread(_read_main_program, pid) not in setup.program.servers:
+        if sockets.listening(await sockets.snapshot(pid) or ()):
+            break
+        if not setup.is_certain and time.monotonic() - began > FIRST_FILE and not await _have_files(setup.places):
+            return False
+        await asyncio.sleep(POLL)
+    return True
+
+
+async def _until_serving(tracked: TrackedTask, pid: int) -> None:
+    deadline = time.monotonic() + LAST_START
+    while time.monotonic() < deadline:
+        found = await sockets.snapshot(pid)
+        is_unhealthy = tracked.view is not None and tracked.view.health is HealthState.UNHEALTHY
+        if (found is None or sockets.listening(found)) and not is_unhealthy:
+            return
+        await asyncio.sleep(POLL)
+
+
+def _read_main_program(pid: int) -> str:
+    """Return the name of a container's first process, or that of an init's oldest child; "" if it is gone."""
+    try:
+        name = Path(f"/proc/{pid}/comm").read_text(errors="replace").strip()
+        children = Path(f"/proc/{pid}/task/{pid}/children").read_text().split() if name in _INITS else []
+        return Path(f"/proc/{children[0]}/comm").read_text(errors="replace").strip() if children else name
+    except OSError:
+        return ""

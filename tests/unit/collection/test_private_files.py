@@ -1,0 +1,58 @@
+"""A private file stays private, and a file that a service has today stays as it is."""
+
+import os
+
+import pytest
+
+from .test_history import shop  # noqa: F401
+
+# ruff: noqa: F811
+LABEL = "swarm.task.private_files"
+OPEN = ("0", "0", 0o444)
+
+
+async def deploy(shop, mode, version=1, owner=None, project_mode=0o755, **more):
+    """Deploy one file as a secret and as a mount. Return the owners and modes of both, and the output."""
+    shop.write(version, volumes=["./key:/etc/key:ro"], **more)
+    shop.folder.chmod(project_mode)
+    (shop.folder / "compose.yaml").chmod(project_mode & 0o666)
+    (shop.folder / "key").chmod(mode)
+    if owner:
+        os.chown(shop.folder / "key", *owner)
+    output, spec = await shop("deploy"), shop.spec().task_template.container
+    return [(it.file.uid, it.file.gid, it.file.mode) for it in (*spec.secrets, *spec.configs)], output
+
+
+@pytest.mark.parametrize("mode", [0o400, 0o600, 0o640])
+async def test_a_private_file_is_for_its_reader(shop, mode):
+    assert (await deploy(shop, mode))[0] == [("auto", "auto", mode)] * 2
+    assert "no changes" in (await deploy(shop, mode))[1]
+    assert (await deploy(shop, 0o644))[0] == [OPEN] * 2
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="chown needs root")
+@pytest.mark.parametrize(("owner", "mode"), [((999, 998), 0o400), ((0, 70), 0o640)])
+async def test_a_file_keeps_the_owner_that_it_was_given(shop, owner, mode):
+    assert (await deploy(shop, mode, owner=owner))[0] == [(*map(str, owner), mode)] * 2
+
+
+async def test_a_strict_umask_makes_nothing_private(shop):
+    assert (await deploy(shop, 0o600, project_mode=0o700))[0] == [OPEN] * 2
+    owners, _output = await deploy(shop, 0o600, project_mode=0o700, labels={LABEL: "true"})
+    assert owners == [("auto", "auto", 0o600)] * 2
+
+
+async def test_a_deployed_file_stays_open_until_the_user_decides(shop):
+    await deploy(shop, 0o644)
+    owners, output = await deploy(shop, 0o600)
+    assert owners == [OPEN] * 2 and "no changes" in output and f"{LABEL}=true" in output
+    await shop("down")
+    assert (await deploy(shop, 0o600, version=2))[0] == [OPEN] * 2
+    assert (await deploy(shop, 0o600, labels={LABEL: "true"}))[0] == [("auto", "auto", 0o600)] * 2
+    owners, output = await deploy(shop, 0o600, labels={LABEL: "false"})
+    assert owners == [OPEN] * 2 and "Every user" not in output
+
+
+async def test_the_files_own_keys_win(shop):
+    owners, _output = await deploy(shop, 0o600, secrets=[{"source": "key", "uid": "70", "mode": 0o440}])
+    assert owners[0] == ("70", "0", 0o440)

@@ -1,0 +1,108 @@
+"""The notes beside a task's data, and the host name and the first start that follow from them."""
+
+import os
+from dataclasses import replace
+
+import pytest
+
+from swarm_agent.model.objects import Network, NetworkAttachment, Task, Version
+from swarm_agent.model.specs import ContainerSpec, Mount, TaskSpec
+from swarm_agent.volumes import programs
+from swarm_agent.worker.data_notes import MOST_ATTRIBUTES, DataNotes, DataPlace, Note, name_note
+from swarm_agent.worker.first_start import plan_setup
+from swarm_agent.worker.host_names import choose_name
+
+as_root = pytest.mark.skipif(os.geteuid() != 0, reason="the attributes need root")
+POSTGRES = {"Cmd": ["postgres"], "Env": ["PGDATA=/var/lib/postgresql/data"]}
+DATA, BACKUPS = DataPlace("data", "/var/lib/postgresql/data"), DataPlace("backups", "/backups")
+
+
+def task_of(stack="shop", slot=1, labels=None, job=None, **container):
+    return Task(
+        service_name=f"{stack}_db",
+        slot=slot,
+        job_iteration=job,
+        service_labels={"com.docker.stack.namespace": stack, "swarm.task.compose": "true", **(labels or {})},
+        spec=TaskSpec(container_spec=ContainerSpec(**{"image": "postgres:17", **container})),
+        networks_attachments=[NetworkAttachment(network=Network())],
+    )
+
+
+def volume(folder):
+    folder.mkdir()
+    return DataPlace(folder.name, "/data", folder, folder)
+
+
+@as_root
+async def test_a_copy_of_the_volume_has_the_name_on_another_host_and_in_a_preview(tmp_path):
+    seed, preview = task_of(), task_of("shop-pr-1")
+    original, copy = volume(tmp_path / "shop_data"), volume(tmp_path / "shop-pr-1_data")
+    await DataNotes(tmp_path / "one").change(name_note(seed), [original], hostname="0123456789ab")
+    await programs.succeed("cp", "--archive", f"{original.root}/.", copy.root)
+    assert choose_name(preview, await DataNotes(tmp_path / "two").read(name_note(preview), [copy])) == "0123456789ab"
+    assert not (tmp_path / "one").exists() and not any(original.root.iterdir())
+
+
+async def test_the_host_keeps_the_note_of_a_path_and_a_name_for_older_backups(tmp_path):
+    notes, path, data = DataNotes(tmp_path), DataPlace("/srv/db"), volume(tmp_path / "data")
+    await notes.change("db.1", [path, data], on_host=True, hostname="old")
+    await notes.change("db.1", [path], is_half_set_up=True)
+    restored = replace(data, root=volume(tmp_path / "restored").root)
+    assert await DataNotes(tmp_path).read("db.1", [path, restored]) == [Note("old", True), Note("old")]
+    assert await notes.read("db.2", [path, data]) == [None, None]
+
+
+@as_root
+async def test_many_replicas_leave_room_for_the_stamp(tmp_path):
+    notes, shared = DataNotes(tmp_path), volume(tmp_path / "uploads")
+    for slot in range(40):
+        await notes.change(f"web.{slot}", [shared], hostname=f"n{slot}")
+    assert len(os.listxattr(shared.root)) <= MOST_ATTRIBUTES
+    assert [(await notes.read(f"web.{slot}", [shared]))[0].hostname for slot in (0, 39)] == ["n0", "n39"]
+
+
+def test_a_new_name_is_fixed_and_differs_between_stacks_and_slots():
+    names = [choose_name(task, [None]) for task in (task_of(), task_of(), task_of(slot=2), task_of("blog"))]
+    assert names[0] == names[1] and len(set(names)) == 3 and len(names[0]) == 12
+    assert choose_name(task_of(), [Note("no\nname")]) == names[0]
+
+
+@pytest.mark.parametrize(
+    "task",
+    [
+        task_of(hostname="own"),
+        task_of(job=Version()),
+        task_of(labels={"swarm.task.compose": "false"}),
+        task_of(mounts=[Mount(type="bind", source="/var/run/docker.sock", target="/s")]),
+    ],
+)
+def test_other_tasks_keep_the_name_of_their_spec_or_the_engines(task):
+    assert choose_name(task, [Note("old")]) == choose_name(task_of(), []) == ""
+
+
+def test_only_regular_files_count_as_data(tmp_path):
+    place = volume(tmp_path / "data")
+    (place.root / "18" / "docker").mkdir(parents=True)
+    (place.root / ".gitkeep").touch()
+    (place.root / "data").symlink_to(".")
+    assert not place.may_have_files() and not DataPlace("new", is_new=True).may_have_files()
+    (place.root / "18" / "docker" / "PG_VERSION").touch()
+    assert place.may_have_files() and DataPlace("nfs").may_have_files()
+
+
+@pytest.mark.parametrize(
+    ("container", "image", "expected"),
+    [
+        ({}, POSTGRES, ((DATA,), True)),
+        ({"args": ["-c", "fsync=off"]}, POSTGRES, ((DATA,), True)),
+        ({"env": ["PGDATA=/backups/own"]}, POSTGRES, ((BACKUPS,), True)),
+        ({"command": ["sh"], "args": ["-c", "pg_dump -h postgres"]}, POSTGRES, ((DATA,), False)),
+        ({"image": "postgres-backup", "args": ["--daily"]}, {"Cmd": ["backup"]}, ((DATA,), False)),
+        ({"image": "mysql-backup", "args": ["--daily"]}, {"Cmd": ["backup"]}, None),
+        ({"image": "redis"}, {"Cmd": ["redis-server"]}, None),
+        ({"labels": {"swarm.task.program": "none"}}, POSTGRES, None),
+    ],
+)
+def test_only_a_servers_data_folder_is_initialised(container, image, expected):
+    setup = plan_setup(task_of(**container), image, [BACKUPS, DATA])
+    assert (setup and (setup.places, setup.is_certain)) == expected

@@ -1,13 +1,17 @@
 """What a host observes about the end of a task, and about its own memory."""
 
+import asyncio
+
 import msgspec
 import pytest
 
+from swarm_agent.model.network.rows import AddressRow
 from swarm_agent.model.objects import ObservedEnd, Task, TaskStatus
 from swarm_agent.model.specs import ContainerSpec, TaskSpec
 from swarm_agent.model.states import TaskState as S
 from swarm_agent.model.times import SECOND
 from swarm_agent.node.checks.memory import find_shortage
+from swarm_agent.worker import stopping
 from swarm_agent.worker.ending import judge_failure
 from swarm_agent.worker.engine_calls import Container
 from swarm_agent.worker.memory_kills import KillCounts, MemoryKills
@@ -100,6 +104,16 @@ async def test_the_worker_reports_a_kill_after_the_grace_period(story, grace, co
     story.engine.on_stop = lambda box: story.engine.end(box, code)
     story.shut_down()
     assert await await_end(story) == end
+
+
+async def test_the_wait_for_open_requests_takes_nothing_from_the_grace_period(story, monkeypatch):
+    await start_task(story, grace=4)
+    runner, stop, granted = story.worker._runners["t" * 25], story.engine.stop, []
+    runner.row = msgspec.structs.replace(runner.row, addresses=(AddressRow("net", "10.0.0.2", ""),))
+    monkeypatch.setattr(stopping, "until_drained", lambda _pid, seconds, _routed: asyncio.sleep(seconds, False))
+    monkeypatch.setattr(story.engine, "stop", lambda container, grace: granted.append(grace) or stop(container, grace))
+    story.shut_down()
+    assert (await await_end(story)).undrained and granted == [4]
 
 
 def test_only_recent_kills_count(tmp_path):

@@ -19,16 +19,23 @@ from .words import advise
 def list_kills(view: Reader, stack: str, since: str) -> RecentKills:
     """Return the kills of a stack, or with "" of all services, that the leader has learnt of since that time."""
     records = view.find(EndRecord, stack=stack) if stack else view.all(EndRecord)
-    kills = [_describe(it.service, it.host, it.facts) for it in records if it.facts.killed and it.updated_at >= since]
+    kills = [
+        _describe(it.service, it.host, it.facts) for it in records if _was_late(it.facts) and it.updated_at >= since
+    ]
     stopping = 0
     for task in view.all(Task):
         if not task.stop_cause or task.updated_at < since or stack not in ("", stack_in(task.service_labels)):
             continue
         cause = find_cause(task)
-        if cause is not None and (facts := collect_facts(task, cause)).killed and not task.is_recorded:
+        if cause is not None and _was_late(facts := collect_facts(task, cause)) and not task.is_recorded:
             kills.append(_describe(task.service_name, name_host(view, task.node_id), facts))
         stopping += _ends_soon(view, task)
     return RecentKills(kills=kills, stopping=stopping)
+
+
+def _was_late(facts: EndFacts) -> bool:
+    """Without a grace period, the user has asked for the kill."""
+    return facts.killed and facts.grace > 0
 
 
 def _ends_soon(view: Reader, task: Task) -> bool:

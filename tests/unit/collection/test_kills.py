@@ -1,0 +1,61 @@
+"""A command that has had a task killed says so: the commands against the agent's API."""
+
+import asyncio
+
+import pytest
+from msgspec.structs import replace
+
+from swarm_agent.model.objects import Node, ObservedEnd, Task, TaskStatus
+from swarm_agent.model.specs import ContainerSpec, TaskSpec
+from swarm_agent.model.states import TaskState
+from swarm_agent.model.times import SECOND
+from swarm_client.deploy.rollout.applying import Applier
+
+from .test_history import shop  # noqa: F401
+
+# ruff: noqa: F811
+KILLED = TaskStatus(state=TaskState.SHUTDOWN, end=ObservedEnd(killed=True))
+
+
+def stop_a_task_with_the_next_change(shop, monkeypatch, stack="shop", grace=10):
+    """The task is killed half a second after the change, when the rollout is over."""
+    loop, store, apply_change = asyncio.get_running_loop(), shop.door.store, Applier.apply_change
+    task = Task(
+        id="t" * 25,
+        service_id="s" * 25,
+        service_name=f"{stack}_web",
+        service_labels={"com.docker.stack.namespace": stack},
+        node_id=next(iter(store.view().all(Node))).id,
+        spec=TaskSpec(container_spec=ContainerSpec(stop_grace_period=grace * SECOND)),
+        stop_cause="deployment",
+        status=TaskStatus(state=TaskState.RUNNING),
+    )
+
+    async def kill():
+        await asyncio.sleep(0.5)
+        await store.update(lambda tx: tx.update(replace(tx.get(Task, task.id), status=KILLED)))
+
+    def change_and_stop(applier, change):
+        monkeypatch.setattr(Applier, "apply_change", apply_change)
+        apply_change(applier, change)
+        asyncio.run_coroutine_threadsafe(store.update(lambda tx: tx.create(task)), loop).result()
+        asyncio.run_coroutine_threadsafe(kill(), loop)
+
+    monkeypatch.setattr(Applier, "apply_change", change_and_stop)
+
+
+@pytest.mark.parametrize("command", ["deploy", "restart", "stop", "scale web=0", "rollback --yes", "down"])
+async def test_each_command_names_the_service_once(shop, monkeypatch, command):
+    await shop.deploy(1)
+    await shop.deploy(2)
+    shop.write(3)
+    stop_a_task_with_the_next_change(shop, monkeypatch)
+    assert (await shop(command)).count("a task of shop_web was killed, because it did not exit within 10 s") == 1
+    assert "killed" not in await shop.deploy(4)
+
+
+@pytest.mark.parametrize("other", [{"stack": "blog"}, {"grace": 0}])
+async def test_another_stacks_kill_and_a_wanted_one_are_no_news(shop, monkeypatch, other):
+    await shop.deploy(1)
+    stop_a_task_with_the_next_change(shop, monkeypatch, **other)
+    assert "killed" not in await shop("restart")

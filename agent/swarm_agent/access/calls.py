@@ -204,6 +204,7 @@ NEEDS: dict[Call, Need] = {
     ("POST", "/swarm-agent/v1/offsite"): ADMINISTRATOR,
     ("DELETE", "/swarm-agent/v1/offsite"): ADMINISTRATOR,
     ("POST", "/swarm-agent/v1/offsite/sync"): ADMINISTRATOR,
+    ("POST", "/swarm-agent/v1/host-names"): ADMINISTRATOR,
     ("POST", "/swarm-agent/v1/originals/{id}/copy"): ADMINISTRATOR,
     ("POST", "/swarm-agent/v1/originals/{id}/preview"): ADMINISTRATOR,
     ("POST", "/swarm-agent/v1/originals/{id}/return"): ADMINISTRATOR,

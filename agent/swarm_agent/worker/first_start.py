@@ -22,11 +22,13 @@ from .data_notes import DataPlace, name_service
 @dataclass(frozen=True, slots=True)
 class Setup:
     """A possible initialisation of `places`. `is_certain`: the container's command is the server. Otherwise it may be
-    a wrapper around the server, or a client with the server's image."""
+    a wrapper around the server, or only a client that shares its image or its volume. `is_noted`: the data has the
+    mark, which it gets as soon as the container is known to run the server."""
 
     program: programs.Program
     places: tuple[DataPlace, ...]
     is_certain: bool
+    is_noted: bool = False
 
 
 def find_program(task: Task) -> programs.Program | None:

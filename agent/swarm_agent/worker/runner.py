@@ -112,7 +112,7 @@ class Runner(TrackedTask):
         if decision.step in (Step.PREPARE, Step.START) and RUN_OF in self.task.service_labels:
             await asyncio.to_thread(RESERVE.free_portion)  # a run may be the repair of a full disk
         if self.setup is not None and decision.state.is_terminal:
-            decision = await explain_end(self, decision)
+            decision = await explain_end(self, self.setup, decision)
         match decision.step:
             case Step.REPORT if decision.state.is_terminal and folder_images(self.task.spec):
                 self.report(decision, await self._written() if view else ())

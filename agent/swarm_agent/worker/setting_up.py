@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import logging
 import time
 from collections.abc import Sequence
@@ -26,7 +27,7 @@ from .tracked_task import TrackedTask
 log = logging.getLogger(__name__)
 
 POLL = 0.2  # seconds between two looks at an initialisation
-FIRST_FILE = 5.0  # seconds after which a program that has written nothing counts as a client of the database
+FIRST_SERVER = 5.0  # seconds after which a container that has run no server counts as a client of the database
 LAST_START = 60.0  # seconds for the real server to listen, and to pass a health check that has failed meanwhile
 _INITS = ("docker-init", "tini", "dumb-init")
 
@@ -66,12 +67,13 @@ async def note_start(tracked: TrackedTask, hostname: str) -> None:
         tracked.setup = None
         if any(note and note.is_half_set_up for note in await notes.read(name_note(task), own)):
             raise VolumeError(describe_half_setup(task, own, tracked.host.hostname))
+    marked = own if tracked.setup and tracked.setup.is_certain else ()
     try:
         for place in places:
-            await notes.change(name_note(task), [place], is_half_set_up=bool(tracked.setup) and place in own, **name)
+            await notes.change(name_note(task), [place], is_half_set_up=place in marked, **name)
     except OSError as error:  # a full disk must not keep a task from starting
         log.warning("task %s: cannot note its start beside its data: %s", task.id, error)
-    tracked.setup = replace(tracked.setup, places=own) if tracked.setup else None
+    tracked.setup = replace(tracked.setup, places=own, is_noted=bool(marked)) if tracked.setup else None
 
 
 async def adopt_notes(tracked: TrackedTask, view: ContainerView) -> None:
@@ -91,7 +93,8 @@ async def adopt_notes(tracked: TrackedTask, view: ContainerView) -> None:
         )
         notes = await host.notes.read(name_note(task), setup.places if setup else ())
         is_begun = any(note and note.is_half_set_up for note in notes)
-        tracked.setup = setup if setup and (is_begun or not await _have_files(setup.places)) else None
+        if setup and (is_begun or not await _have_files(setup.places)):
+            tracked.setup = replace(setup, is_noted=is_begun)
 
 
 async def await_setup(tracked: TrackedTask, view: ContainerView, setup: Setup) -> None:
@@ -104,7 +107,7 @@ async def await_setup(tracked: TrackedTask, view: ContainerView, setup: Setup) -
     def runs() -> bool:
         return tracked.view is not None and tracked.view.life is view.life
 
-    is_server = await tracked.interruptible(_until_initialised(view.pid, setup), still=runs)
+    is_server = await tracked.interruptible(_until_initialised(tracked, view.pid, setup), still=runs)
     await finish_setup(tracked)
     if is_server:
         await tracked.interruptible(_until_serving(tracked, view.pid), still=runs)
@@ -118,24 +121,30 @@ async def finish_setup(tracked: TrackedTask) -> None:
         tracked.setup = None
 
 
-async def explain_end(tracked: TrackedTask, decision: Decision) -> Decision:
+async def explain_end(tracked: TrackedTask, setup: Setup, decision: Decision) -> Decision:
     """Return the report of a task that has ended during its initialisation."""
-    if decision.state is TaskState.COMPLETE and not (tracked.setup and tracked.setup.is_certain):
+    if decision.state is TaskState.COMPLETE and not setup.is_certain:
         await finish_setup(tracked)  # a one-shot service has filled the folder
-    elif tracked.setup and tracked.setup.places and decision.err and await _have_files(tracked.setup.places):
-        advice = describe_half_setup(tracked.task, tracked.setup.places, tracked.host.hostname)
+    elif setup.is_noted and decision.err and await _have_files(setup.places):
+        advice = describe_half_setup(tracked.task, setup.places, tracked.host.hostname)
         return replace(decision, err=f"{decision.err}; {advice}")
     return decision
 
 
-async def _until_initialised(pid: int, setup: Setup) -> bool:
+async def _until_initialised(tracked: TrackedTask, pid: int, setup: Setup) -> bool:
     """Wait until the entrypoint has become the server, or a port is open. Return False if it is no server at all."""
     began = time.monotonic()
     while await asyncio.to_thread(_read_main_program, pid) not in setup.program.servers:
         if sockets.listening(await sockets.snapshot(pid) or ()):
             break
-        if not setup.is_certain and time.monotonic() - began > FIRST_FILE and not await _have_files(setup.places):
-            return False
+        if not setup.is_noted:
+            if setup.is_certain or not set(setup.program.servers).isdisjoint(
+                await asyncio.to_thread(_list_programs, pid)
+            ):
+                await tracked.host.notes.change(name_note(tracked.task), setup.places, is_half_set_up=True)
+                setup = tracked.setup = replace(setup, is_noted=True)
+            elif time.monotonic() - began > FIRST_SERVER:
+                return False
         await asyncio.sleep(POLL)
     return True
 
@@ -148,6 +157,16 @@ async def _until_serving(tracked: TrackedTask, pid: int) -> None:
         if (found is None or sockets.listening(found)) and not is_unhealthy:
             return
         await asyncio.sleep(POLL)
+
+
+def _list_programs(pid: int) -> set[str]:
+    """Return the names of the processes that share a container's process ids."""
+    names, first = set(), Path(f"/proc/{pid}/ns/pid")
+    for process in Path("/proc").glob("[0-9]*"):
+        with contextlib.suppress(OSError):
+            if first.samefile(process / "ns/pid"):
+                names.add((process / "comm").read_text(errors="replace").strip())
+    return names
 
 
 def _read_main_program(pid: int) -> str:

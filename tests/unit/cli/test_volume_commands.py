@@ -8,6 +8,7 @@ import pytest
 from msgspec.structs import replace
 
 from swarm_agent.model.base import encode
+from swarm_agent.model.service.ends import Kill, RecentKills
 from swarm_agent.model.volume.volume_api import CopyInfo, MoveInfo, VolumeInfo
 from swarm_cli.cluster import transfer
 from swarm_cli.cluster.console import console_for
@@ -56,14 +57,17 @@ def test_a_move_shows_progress_and_outlasts_a_leader_change():
     copying = replace(MOVING, move=replace(MOVE, phase="copy", copied=1000))
     done = replace(READY, hostname="host2", last_move=MOVE)
     arriving = replace(done, state="arriving")
-    said = run("move db host2", MOVING, ClientError("no leader"), copying, arriving, arriving, done, [done], RUNNING)
+    copy = MOVING, ClientError("no leader"), copying, arriving
+    said = run("move db host2", *copy, RecentKills(), arriving, done, [done], RUNNING)
     assert said == "moving volume db from host1 to host2 copying 1 kB of 2 kB volume db is on host2"
 
 
 def test_a_move_waits_for_the_other_volumes_and_all_their_tasks():
     other = replace(MOVED, name="wal")
-    arrival = MOVING, MOVED, MOVED, [MOVED, replace(other, state="arriving"), replace(READY, name="stranger")], other
-    said = run("move db host2", *arrival, RUNNING, waits("starting"), RUNNING, RUNNING)
+    kills = RecentKills(kills=[Kill(host="host1", text="pg was killed"), Kill(host="host3", text="web was killed")])
+    arrival = MOVED, [MOVED, replace(other, state="arriving"), replace(READY, name="stranger")], other
+    said = run("move db host2", MOVING, MOVED, kills, *arrival, RUNNING, waits("starting"), RUNNING, RUNNING)
+    assert "pg was killed" in said and "web" not in said
     assert said.endswith("wal has moved too, because volumes that share a task stay together volume db is on host2")
 
 

@@ -15,7 +15,7 @@ from urllib.parse import quote
 
 from msgspec.structs import replace
 
-from swarm_agent.model.host.survey import BoundPort, ForeignListener, ForeignNetwork, HostSurvey
+from swarm_agent.model.host.survey import BoundPort, ForeignListener, ForeignNetwork, HostSurvey, OutdatedName
 from swarm_agent.model.objects import Node
 from swarm_agent.model.service.depends_on import STACK
 from swarm_agent.rpc.engine_streams import ask_engines
@@ -61,7 +61,10 @@ async def show_this_host(context: LocalContext) -> Response:
     question, volumes = SurveyQuestion.parse(context.term, context.request.query), context.node.volumes
     pending = volumes.list_reserved_names(question.stack) if volumes is not None else []
     survey = await survey_host(context.engine, question, volumes.owned if volumes is not None else ())
-    return json_response(replace(survey, reserved=sorted({*survey.reserved, *pending})))
+    outdated = volumes.list_outdated_names(question.stack) if volumes is not None else {}
+    reserved = sorted({*survey.reserved} - outdated.keys() | {*pending})  # `swarm down` waits until these are gone
+    lasting = [OutdatedName(name, causes) for name, causes in sorted(outdated.items())]
+    return json_response(replace(survey, reserved=reserved, outdated=lasting))
 
 
 async def ask_hosts(context: LocalContext, question: SurveyQuestion) -> list[HostSurvey]:

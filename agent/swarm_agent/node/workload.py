@@ -39,6 +39,7 @@ from swarm_agent.router.router import Router
 from swarm_agent.system.reserve import RESERVE
 from swarm_agent.volumes import moves
 from swarm_agent.volumes.local_volumes import LocalVolumes
+from swarm_agent.volumes.originals import list_copies
 from swarm_agent.volumes.store import HOME as VOLUMES_HOME
 from swarm_agent.worker import log_limit
 from swarm_agent.worker.engine_calls import Container
@@ -77,7 +78,12 @@ class Workload:
         )
         self.upkeep = ImageUpkeep(self.images, settings.unused_image_days * DAY, news.publish)
         self.volumes = LocalVolumes(
-            engine, certificate, settings.gossip_port, news.publish, lambda needed: self.worker.fetch(needed)
+            engine,
+            certificate,
+            settings.gossip_port,
+            news.publish,
+            lambda needed: self.worker.fetch(needed),
+            lambda: list_copies(settings.state_dir),
         )
         self.backups = HostBackups(engine, self.volumes, news.publish, certificate, settings.gossip_port, save_state)
         guests = {

@@ -67,6 +67,7 @@ class LocalVolumes:
     port: int  # the gossip port, which transfers also use
     publish: Callable[[VolumeReport], None]
     fetch: FetchImage
+    list_copies: Callable[[], set[str]] = set  # the volumes that replace an original (originals.py); blocking
 
     def __post_init__(self) -> None:
         self._engine = EngineVolumes(self.engine)
@@ -79,8 +80,10 @@ class LocalVolumes:
         self._serving: dict[asyncio.Task[Any], tuple[str, str]] = {}  # → name and id of the move
         self._sizes = Sizes(self._wake.set)
         self._holder = HolderContainer(self.engine)
-        self._marked: set[str] = set()  # the volumes that this host owns, or has owned
-        self._foreign = ForeignWatch(self.engine, lambda: self._marked, self._wake.set, self._hold_idle)
+        self._marked: dict[str, MarkerState] = {}  # the volumes that this host owns, or has owned
+        self._foreign = ForeignWatch(
+            self.engine, lambda: set(self._marked), self._wake.set, self._hold_idle, self._find_store, self.list_copies
+        )
         self._use_changed = asyncio.Event()
         self._pruning = asyncio.Lock()
         self._scratch: set[str] = set()  # the folders in use
@@ -107,7 +110,7 @@ class LocalVolumes:
         if leave:
             with contextlib.suppress(EngineError):
                 await self._holder.change(lambda _: ())
-            with contextlib.suppress(EngineError):
+            with contextlib.suppress(EngineError, OSError):
                 await self._foreign.release_all()
 
     @property
@@ -116,8 +119,16 @@ class LocalVolumes:
         return _names(self._orders.own)
 
     def list_reserved_names(self, stack: str) -> list[str]:
-        """Return the container names that are kept from a stack's Compose project, or are about to be."""
+        """Return the container names that a stack's tasks keep from its Compose project, or are about to."""
         return [name for name, owner in self._foreign.reserving.items() if owner.partition("/")[0] == stack]
+
+    def list_outdated_names(self, stack: str) -> dict[str, list[str]]:
+        """Return the container names that stay reserved without the stack's tasks, with the volumes that cause it."""
+        volumes: dict[str, list[str]] = {}
+        for note in self._foreign.outdated:
+            for name in (name for name, owner in note.names.items() if owner.partition("/")[0] == stack):
+                volumes.setdefault(name, []).append(note.volume)
+        return volumes
 
     def lock(self, name: str) -> asyncio.Lock:
         """Whoever holds it may rely on the volume's marker and data staying as they are."""
@@ -127,6 +138,9 @@ class LocalVolumes:
         if self._ownership is None:
             self._ownership = Ownership(self._engine, VolumeStore(await self._engine.data_root()), self._holder)
         return self._ownership
+
+    async def _find_store(self) -> VolumeStore:
+        return (await self._owner()).store
 
     # --- for backups -------------------------------------------------------------------------------------------------
 
@@ -352,7 +366,7 @@ class LocalVolumes:
                 if name not in errors and (error := await self._attempt(orders, name, step)):
                     errors[name] = error
             held = await self._holdings(ownership.store)
-        if (marked := {name for name, it in held.items() if it.marker is not None}) != self._marked:
+        if (marked := {name: it.marker.state for name, it in held.items() if it.marker is not None}) != self._marked:
             self._marked = marked
             self._foreign.wake()
         if orders != self._orders:

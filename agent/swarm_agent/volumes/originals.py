@@ -22,10 +22,13 @@ from .holder import remove_container, require_empty_image, sleeper
 from .store import VolumeStore
 
 _TARGET = "/original"
+_NOTES = "swarm-originals"
 
 
 @contextlib.asynccontextmanager
-async def open_original(engine: EngineHttp, source: str, *, writable: bool = False) -> AsyncIterator[Path]:
+async def open_original(
+    engine: EngineHttp, source: str, *, writable: bool = False, may_be_file: bool = False
+) -> AsyncIterator[Path]:
     """Yield the folder of `source`, which is an absolute path or a volume's name. Raises EngineError, VolumeError."""
     mount: dict[str, Any] = {"Type": "bind", "Source": source, "Target": _TARGET, "ReadOnly": not writable}
     if not source.startswith("/"):
@@ -43,21 +46,38 @@ async def open_original(engine: EngineHttp, source: str, *, writable: bool = Fal
         viewer = await engine.get(dict[str, Any], f"/containers/{name}/json")
         container = viewer["Id"]  # a later attempt may take the name
         folder = Path(f"/proc/{viewer['State']['Pid']}/root{_TARGET}")
-        _require_folder(folder, source)
+        _require_folder(folder, source, may_be_file)
         yield folder
-        _require_folder(folder, source)
+        _require_folder(folder, source, may_be_file)
     finally:
         await _remove_viewer(engine, container, name)
+
+
+async def read_engine_defaults(engine: EngineHttp, stack: str) -> dict[str, Any]:
+    """Return the HostConfig of a container that sets no limits. Only that shows the engine's. Raises EngineError."""
+    name = f"{COPY}defaults-{hashlib.sha256(stack.encode()).hexdigest()[:16]}"
+    await _remove_viewer(engine, name, name)
+    await require_empty_image(engine, name)
+    try:
+        await engine.ask("POST", "/containers/create", {"name": name}, sleeper(name, {}, []))
+        return (await engine.get(dict[str, Any], f"/containers/{name}/json")).get("HostConfig") or {}
+    finally:
+        await _remove_viewer(engine, name, name)
 
 
 def note_original(state_dir: Path, store: VolumeStore, name: str, source: str) -> None:
     """Note that a volume replaces an original. An uninstall reads it (module_utils/moved_data.py). Blocking."""
     note = {"source": source, "data": str(store.data(name)), "marker": str(store.folder("markers", name))}
-    write_vital(state_dir / "swarm-originals" / f"{name}.json", json.dumps(note).encode())
+    write_vital(state_dir / _NOTES / f"{name}.json", json.dumps(note).encode())
 
 
-def _require_folder(folder: Path, source: str) -> None:
-    if not folder.is_dir():
+def list_copies(state_dir: Path) -> set[str]:
+    """Return the volumes that were noted to replace an original. Some may be gone. Blocking."""
+    return {note.stem for note in (state_dir / _NOTES).glob("*.json")}
+
+
+def _require_folder(folder: Path, source: str, may_be_file: bool) -> None:
+    if not (folder.is_dir() or (may_be_file and folder.is_file())):
         raise VolumeError(f"{source} is not a folder, or the container that shows it to the agent has ended")
 
 

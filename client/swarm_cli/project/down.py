@@ -72,6 +72,8 @@ def down(session: Session, options: argparse.Namespace, output: Output) -> None:
     plan.notes += [
         f"Volume {it['Name']} stays on {it['Hostname']}." for it in state.volumes if leaving & set(it["Services"])
     ]
+    if not named and not options.preview:
+        plan.notes += survey.explain_reservations(survey.survey_hosts(stack.client, stack.name))
     if not named and not options.forget and read_maintenance(stack.client, stack.name)["Enabled"]:
         plan.notes.append(
             "Visitors get 404 instead of the maintenance page. The next deployment shows the maintenance page again."

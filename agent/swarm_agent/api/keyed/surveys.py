@@ -35,6 +35,7 @@ def redact_survey(survey: HostSurvey, question: SurveyQuestion) -> HostSurvey:
         listeners=[ForeignListener(it.port) for it in survey.listeners],
         networks=[ForeignNetwork(it.name, project=stack if it.project == stack else "") for it in survey.networks],
         reserved=survey.reserved,
+        outdated=survey.outdated,
     )
 
 

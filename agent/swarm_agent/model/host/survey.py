@@ -53,6 +53,13 @@ class ForeignNetwork(Object, frozen=True):
     project: str = ""
 
 
+class OutdatedName(Object, frozen=True):
+    """A container's name that stays reserved without a task, because these volumes have newer data than Compose."""
+
+    name: str
+    volumes: list[str] = []
+
+
 class HostSurvey(Object, frozen=True):
     node_id: str = ""
     hostname: str = ""
@@ -60,4 +67,5 @@ class HostSurvey(Object, frozen=True):
     containers: list[ForeignContainer] = []
     listeners: list[ForeignListener] = []
     networks: list[ForeignNetwork] = []
-    reserved: list[str] = []  # the names of containers that the agent keeps from the stack's Compose project
+    reserved: list[str] = []  # the names of containers that the stack's tasks keep from its Compose project
+    outdated: list[OutdatedName] = []

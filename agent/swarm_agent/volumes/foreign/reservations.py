@@ -5,6 +5,7 @@ Every version of Compose stops at a name that is taken. The occupying container 
 through a reboot.
 
 A name is reserved while the host has a container of the service, even an ended one. That bridges restarts.
+It stays reserved while Compose would start on outdated data (name_notes.py).
 """
 
 from __future__ import annotations

@@ -19,6 +19,7 @@ from swarm_agent.model.volume.volume_messages import ForeignWriter
 from swarm_agent.system.background import is_set_within
 from swarm_agent.system.engine import EngineError, EngineGone, EngineHttp, EngineRefusal, lines
 from swarm_agent.volumes.engine_volumes import TASK_ID_LABEL, EngineVolumes
+from swarm_agent.volumes.store import VolumeStore
 
 from .containers import (
     PROJECT,
@@ -30,6 +31,7 @@ from .containers import (
     is_running,
     list_containers,
 )
+from .name_notes import NameNote, delete_notes, extend_note, read_notes, write_note
 from .reservations import Names, learn_names, learn_replaced, name_owner, release_names, reserve_names
 from .starts import refuse_copy
 
@@ -46,12 +48,16 @@ class ForeignWatch:
     list_managed: Callable[[], set[str]]
     report: Callable[[], None]  # called when `writers` has changed
     hold_idle: Callable[[], Awaitable[None]]  # protects the unused volumes, which `compose down -v` would delete
+    find_store: Callable[[], Awaitable[VolumeStore]]
+    list_copies: Callable[[], set[str]]  # the volumes that replace an original; blocking
 
     def __post_init__(self) -> None:
         self.writers: dict[str, list[ForeignWriter]] = {}  # by managed volume
-        self.reserving: Names = {}  # the names that it has decided to occupy, perhaps for a task that has just gone
+        self.reserving: Names = {}  # the names that it has decided to occupy for a task, which may just have gone
+        self.outdated: list[NameNote] = []  # their names are occupied without a task too
         self._names: Names = {}  # they outlast the containers that they were learnt from
         self._task_ids: set[str] = set()  # at the last look
+        self._compose_services: set[str] = set()  # at the last look, by the names that they would have in a stack
         self._first_seen: dict[str, float] = {}  # by the id of a writer
         self._wake = asyncio.Event()
 
@@ -59,7 +65,8 @@ class ForeignWatch:
         self._wake.set()
 
     async def release_all(self) -> None:
-        """Raises EngineError."""
+        """Raises EngineError, OSError."""
+        await asyncio.to_thread(delete_notes, await self.find_store())
         await release_names(self.engine, [it for it in await list_containers(self.engine) if it.reserved_for])
 
     async def follow_events(self) -> None:
@@ -74,7 +81,8 @@ class ForeignWatch:
 
     async def _handle_event(self, action: str, container_id: str, labels: Mapping[str, str]) -> None:
         if TASK_ID_LABEL in labels:
-            matters = labels.get(SERVICE_NAME) in {owner.replace("/", "_") for owner in self._names.values()}
+            known = {owner.replace("/", "_") for owner in self._names.values()}
+            matters = labels.get(SERVICE_NAME) in known | self._compose_services
         elif RESERVED_FOR in labels:
             matters = action in ("destroy", "rename")  # a stopped one keeps its name
         else:
@@ -115,13 +123,25 @@ class ForeignWatch:
         tasks = [it for it in containers if it.task_id and it.written]
         self._names |= learn_replaced((it for it in tasks if it.task_id not in self._task_ids), containers)
         self._task_ids, owners = {it.task_id for it in tasks}, set(map(name_owner, tasks))
-        self.reserving = {name: owner for name, owner in self._names.items() if owner in owners}
+        self._compose_services = {it.service_name for it in containers if it.project}
+        self.reserving |= {name: owner for name, owner in self._names.items() if owner in owners}
+        store = await self.find_store()
+        stored = await asyncio.to_thread(lambda: read_notes(store, self.list_copies()))
+        self._names = _collect_names(stored) | self._names
         self._names |= learn_names(containers, await EngineVolumes(self.engine).all() if owners else ())
-        wanted = self.reserving = {name: owner for name, owner in self._names.items() if owner in owners}
-        if needless := [it for it in containers if it.reserved_for and it.name not in wanted]:
+        for_tasks = {name: owner for name, owner in self._names.items() if owner in owners}
+        notes = [extend_note(note, for_tasks, containers) for note in stored]
+        self.outdated = [note for note in notes if note.is_outdated and note.names]
+        wanted = _collect_names(self.outdated) | for_tasks
+        needless = [it for it in containers if it.reserved_for and it.name not in wanted]
+        if needless or self.reserving.keys() - for_tasks.keys():
             await self.hold_idle()
+        self.reserving = for_tasks
+        if needless:
             await release_names(self.engine, needless)
         await reserve_names(self.engine, wanted, containers)
+        for note in (it for it in notes if it not in stored):
+            await asyncio.to_thread(write_note, store, note)
 
     async def _find_writers(self, containers: Sequence[HostContainer], now: float) -> None:
         managed, first_seen = self.list_managed(), {}
@@ -141,3 +161,7 @@ class ForeignWatch:
         if writers != self.writers:
             self.writers = writers
             self.report()
+
+
+def _collect_names(notes: Sequence[NameNote]) -> Names:
+    return {name: owner for note in notes for name, owner in note.names.items()}

@@ -32,7 +32,8 @@ def explain_refusal(state_dir: str) -> str:
         "Nothing was removed, because `docker compose up` could then start a moved project on outdated data.",
         *copies,
         'The stack has written only to these volumes. Return their data as "Go back" in docs/how-to/from-compose.md '
-        "shows, unless you have done so. Then delete them with `swarm volume rm`, and uninstall again.",
+        "shows, unless you have done so. Then delete them with `swarm volume rm`, or with `docker volume rm` on this "
+        "host if you have released them, and uninstall again.",
         "If the cluster does not work, or Compose will not run here again, you can uninstall first. The volumes stay, "
         "and you must copy their data yourself. For that, save this list, and run as root on this host: "
         f"rm -r {shlex.quote(str(folder))}",

@@ -13,6 +13,7 @@ from ..api.answers import parse_answer
 from ..api.client import Client
 from ..api.errors import ApiError
 from ..api.reading import Access
+from ..rules.words import join_names
 
 QUERY_BYTES = 128 * 1024  # half of the largest head that an agent accepts
 
@@ -79,6 +80,14 @@ class Network:
 
 
 @dataclass(frozen=True)
+class OutdatedName:
+    """A container's name that stays reserved without a task, because these volumes have newer data than Compose."""
+
+    name: str
+    volumes: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True)
 class HostSurvey:
     """One host's answer. `error` says why there is none."""
 
@@ -88,7 +97,8 @@ class HostSurvey:
     containers: tuple[Container, ...] = ()
     listeners: tuple[Listener, ...] = ()
     networks: tuple[Network, ...] = ()
-    reserved: tuple[str, ...] = ()  # the names of containers that the agent keeps from the stack's Compose project
+    reserved: tuple[str, ...] = ()  # the names of containers that the stack's tasks keep from its Compose project
+    outdated: tuple[OutdatedName, ...] = ()
 
 
 def survey_hosts(
@@ -126,8 +136,22 @@ def _ask_hosts(client: Client, stack: str, query: dict[str, str]) -> tuple[HostS
     return tuple(parse_answer(HostSurvey, host) for host in found)
 
 
+def explain_reservations(hosts: Iterable[HostSurvey]) -> list[str]:
+    """Return a note for each host on which Compose cannot start, even after the stack's removal."""
+    notes = []
+    for host in (it for it in hosts if it.outdated):
+        names = [it.name for it in host.outdated]
+        volumes = sorted({volume for it in host.outdated for volume in it.volumes})
+        notes.append(
+            f"Compose cannot start {join_names(names)} on {host.hostname} while the cluster manages "
+            f"{', '.join(volumes)}, because it would find outdated data. To return to Compose, follow "
+            '"Go back" in docs/how-to/from-compose.md.'
+        )
+    return notes
+
+
 def await_release(client: Client, stack: str, timeout: int = 120) -> None:
-    """Wait until Compose can start its containers again, once the stack's services are removed. Raises ClientError."""
+    """Wait until no task keeps Compose from its data, once the stack's services are removed. Raises ClientError."""
 
     def ask() -> tuple[bool, list[str]]:
         names = []

@@ -613,3 +613,10 @@ def test_without_any_compose_file_the_error_names_only_the_folder(tmp_path, subf
     with pytest.raises(ComposeError, match=re.escape(str(tmp_path / subfolder))) as error:
         complete_request(Request([], str(tmp_path / subfolder)), str(tmp_path), (), Findings())
     assert "COMPOSE_FILE" not in str(error.value)
+
+
+def test_a_name_without_usable_letters_is_refused_at_its_key(tmp_path):
+    document = {"name": "商店", "services": {"app": {"image": "i"}}}
+    with pytest.raises(ComposeError, match=r"name: .*letters a to z") as refusal:
+        load_project(Request([document], str(tmp_path)), Findings())
+    assert "folder" not in str(refusal.value)

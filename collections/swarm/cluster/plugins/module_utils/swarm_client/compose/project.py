@@ -134,6 +134,8 @@ def _choose_name(documents: Sequence[Node], request: Request) -> str:
         raise node.make_error("a stored variable cannot choose the stack; name it with --project-name")
     if not name.strip():
         raise node.make_error("the name is empty; give it a value, or remove the key to use the folder's name")
+    if not to_stack_name(name):
+        raise node.make_error("a stack's name keeps only the letters a to z, digits, - and _; add a letter or a digit")
     return to_stack_name(name)
 
 

@@ -116,6 +116,7 @@ def test_compose_runs_again_with_the_writes_of_a_stack_that_fails_late(owner):
     override.unlink()
     assert owner.describe_containers() == before
     assert owner.compose("exec app cat /uploads/logo /uploads/late /state/late").out == "old\nlatelate"
+    assert owner.manager.engine("ps -aq --filter label=swarm.volumes.reserved").out == ""
     assert owner.manager.docker("service ls -q").out == owner.manager.docker("config ls -q").out == ""
     owner.write("uploads/logo", "old\n")
 
@@ -153,7 +154,7 @@ def test_the_way_back_has_the_stacks_writes(owner):
 def test_a_second_move_stops_at_the_first_ones_copies(owner):
     refusal = owner.type(MOVE, code=1)
     assert "move-over:shop.uploads" in refusal and "move-over:shop_app.1.state" in refusal
-    owner.type("swarm volume rm --yes shop.uploads shop_app.1.state")
+    owner.manager.exec("docker volume rm shop.uploads shop_app.1.state")
     owner.manager.exec(f"rm -r {used_host.FOLDER}/uploads.old*")
 
 
@@ -182,15 +183,16 @@ def test_ansible_finishes_the_move_and_copies_nothing_again(owner):
 
 def test_compose_cannot_delete_the_database_right_after_swarm_down(owner):
     down, *rest = (step.command for step in PAGE["Go back"])
-    owner.follow(down)
+    assert "Compose cannot start shop-app-1" in owner.follow(down)
     owner.compose("down -v", check=False)
+    assert owner.compose("up -d", check=False).code != 0
     owner.follow(*rest)
 
 
 def test_a_deployment_after_compose_down_stops_at_the_folders(owner):
     owner.compose("stop && docker compose cp app:/state state && docker compose down")
     outdated = owner.type(MOVE, code=1)
-    owner.type("swarm volume rm --yes shop.uploads shop_app.1.state")
+    owner.manager.exec("docker volume rm shop.uploads shop_app.1.state")
     for refusal in (outdated, owner.type(MOVE, code=1)):
         assert "move-without:app:/uploads" in refusal and "move-without:app:/state" in refusal
     owner.compose("create && docker compose cp state/. app:/state && docker compose up -d")

@@ -23,6 +23,7 @@ from tests.support import programs, stand_ins
 from tests.support.buildx import fetch_buildx
 
 FOLDER = "/root/shop"  # the agent's sandbox hides it
+PLUGINS = "usr/local/lib/docker/cli-plugins"
 
 
 def write_project(folder: Path) -> Path:
@@ -33,16 +34,21 @@ def write_project(folder: Path) -> Path:
     return folder
 
 
+def install_compose(home: Home, host: str) -> Path:
+    """Install Compose on a host, and return the host's root folder."""
+    root = Path(*hosts.socket_target(home, host, "engine.sock").parts[:4])  # /proc/PID/root
+    (root / PLUGINS).mkdir(parents=True, exist_ok=True)
+    shutil.copy(programs.from_conda_forge("docker-compose", "docker-compose=5.5.1"), root / PLUGINS)
+    return root
+
+
 def start_shop(home: Home, host: str) -> None:
     """Start the host's engine, install Compose, and run the shop."""
     run(hosts.command_in(home, host, ["systemctl", "enable", "--now", "docker"]), timeout=300)
     stand_ins.load(home, host)
-    root = Path(*hosts.socket_target(home, host, "engine.sock").parts[:4])  # /proc/PID/root
-    plugins = root / "usr/local/lib/docker/cli-plugins"
-    plugins.mkdir(parents=True, exist_ok=True)
-    shutil.copy(programs.from_conda_forge("docker-compose", "docker-compose=5.5.1"), plugins)
+    root = install_compose(home, host)
     write_project(root / FOLDER.lstrip("/"))
-    shutil.copy(fetch_buildx(), plugins)
+    shutil.copy(fetch_buildx(), root / PLUGINS)
     script = f"cd {FOLDER} && docker compose up --wait"
     run(hosts.command_in(home, host, ["sh", "-c", script]), timeout=900)
 

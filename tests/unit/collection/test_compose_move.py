@@ -4,18 +4,23 @@ from dataclasses import replace
 
 import pytest
 
+from swarm_client.api.client import Client
+from swarm_client.api.errors import ApiError
 from swarm_client.compose.nodes import Findings
 from swarm_client.compose.project import Request, load_project
 from swarm_client.compose.translation import translate_project
 from swarm_client.deploy.data.storage import read_fixed_host
 from swarm_client.deploy.desired import Desired, Options
 from swarm_client.deploy.moving import checks
+from swarm_client.deploy.moving.files import add_files
+from swarm_client.deploy.moving.host import ComposeHost
 from swarm_client.deploy.moving.mounts import plan_data
-from swarm_client.deploy.moving.planning import assume_host, plan_with_move
+from swarm_client.deploy.moving.planning import assume_host, list_subnets, plan_with_move
 from swarm_client.deploy.moving.project import PROJECT, Container, Project, group_by_start
 from swarm_client.deploy.moving.record import Record
+from swarm_client.deploy.moving.states import warn_of_kills
 from swarm_client.deploy.plan.planning import make_plan
-from swarm_client.deploy.state import Image
+from swarm_client.deploy.state import Image, VolumeFiles
 from swarm_client.resources import survey
 from swarm_client.rules.findings import Severity
 
@@ -50,16 +55,19 @@ def project_of(*containers, **more):
     return Project("s", "host2", "host2", list(containers), **more)
 
 
-def desire(folder, app):
-    document = {"services": {"app": {"image": "i", **app}}, "volumes": {"data": None}}
+def desire(folder, app, **others):
+    services = {name: {"image": "i", **it} for name, it in {"app": app, **others}.items()}
+    document = {"services": services, "volumes": {"data": None}}
     found = translate_project(load_project(Request([document], str(folder), "s"), Findings()), lambda _: {})
     return Desired("s", contents=found.contents, **found.desired)
 
 
 class Planned:
-    def __init__(self, folder, app, *containers, image=IMAGE, volumes=(), record=NEW, **more):
-        desired, project = desire(folder, app), project_of(*containers, **more)
-        state = assume_host(desired, replace(EMPTY, level=7, images={"app": image}, volumes=volumes), project)
+    def __init__(self, folder, app, *containers, image=IMAGE, volumes=(), record=NEW, beside=None, files=None, **more):
+        desired, project = desire(folder, app, **beside or {}), project_of(*containers, **more)
+        images = dict.fromkeys(desired.services, image)
+        state = replace(EMPTY, level=7, images=images, volumes=volumes, volume_files=files or {})
+        state = assume_host(desired, state, project)
         self.plan = make_plan(desired, state, Options())
         self.data = plan_data(project, desired, self.plan, is_only_host=False)
         move, *self.findings = checks.check_move(desired, state, self.plan, project, self.data, record)
@@ -99,7 +107,12 @@ def test_a_renamed_service_and_a_surplus_replica_leave_their_data(tmp_path):
     replicas = container(f"{ANONYMOUS}:/d", number=2), container(f"{SECOND}:/d", number=10)
     planned = Planned(tmp_path, {"volumes": ["/d"]}, *replicas, container("/opt/up:/u", "old"))
     assert planned.data.copies == {"s_app.1.d": ANONYMOUS}
-    assert planned.words == ["move-setting:old", "move-without:app:/d", "move-without:old:/u"]
+    assert planned.words == [
+        "move-setting:app.replicas",
+        "move-setting:old",
+        "move-without:app:/d",
+        "move-without:old:/u",
+    ]
 
 
 def test_the_containers_show_the_volumes_of_an_image_that_is_not_read(tmp_path):
@@ -118,6 +131,161 @@ def test_a_writable_file_does_not_become_read_only_in_silence(tmp_path):
     (tmp_path / "app.db").write_text("x")
     old = replace(container("/opt/s/app.db:/app.db"), files={"/app.db": {"/app.db": b"x"}})
     assert Planned(tmp_path, {"volumes": ["./app.db:/app.db"]}, old).words == ["move-without:app:/app.db"]
+    assert Planned(tmp_path, {"volumes": ["./app.db:/app.db:ro"]}, old).words == []
+
+
+def test_a_file_that_cannot_be_read_is_not_called_different(tmp_path):
+    (tmp_path / "f").write_text("x")
+    old = replace(container("/opt/f:/f:ro"), unread={"/f": "the engine has failed"})
+    [finding] = Planned(tmp_path, {"volumes": ["./f:/f:ro"]}, old).findings
+    assert finding.words == "move-file:app:/f" and "the engine has failed" in finding.fact
+
+
+@pytest.mark.parametrize(("added", "stops"), [([], False), (["new/.gitkeep"], False), (["cur/mail"], True)])
+def test_a_file_that_the_servers_folder_lacks_does_not_return_in_silence(tmp_path, added, stops):
+    (tmp_path / "up").mkdir()
+    (tmp_path / "up/logo").write_text("x")
+    files = {"s.up": VolumeFiles(changed=added, is_due=True)}
+    planned = Planned(tmp_path, {"volumes": ["./up:/u"]}, container("/opt/up:/u"), files=files)
+    assert planned.words == ["move-file:app:/u"] * stops
+
+
+class OldHost(Client):
+    """Its engine cannot pack the container's files, and its agent lacks the newer calls."""
+
+    def stream(self, method, path, *_, **__):
+        raise ApiError(path, 500, "path escapes") if method == "GET" else ApiError(path, *self.refusal)
+
+    call = stream
+
+
+@pytest.mark.parametrize("refusal", [(404, "page not found"), (503, "This node is not a swarm manager.")])
+def test_an_older_agent_measures_nothing_and_leaves_the_engines_error(refusal):
+    client = OldHost()
+    client.refusal = refusal
+    assert ComposeHost(client, "s", "host2", "host2").ask_original("measure", "s.up", "/opt/up") == {}
+    found = add_files(client, "s", container("/opt/f:/f:ro"), ["/f"])
+    assert (found.files, found.unread) == ({}, {"/f": "path escapes"})
+
+
+def set_fields(old, **sections):
+    for section, fields in sections.items():
+        old.inspected[section].update(fields)
+    return old
+
+
+def ended(at="12:00:00", code=0, **more):
+    return set_fields(container(runs=False, **more), State={"FinishedAt": f"2026-01-01T{at}Z", "ExitCode": code})
+
+
+@pytest.mark.parametrize(
+    ("app", "web", "stops"),
+    [
+        ({}, {}, True),
+        ({"restart": "no"}, {}, True),
+        ({}, {"depends_on": ["app"]}, True),
+        ({"scale": 0}, {}, False),
+        ({"profiles": ["manual"]}, {}, False),
+        ({}, {"depends_on": {"app": {"condition": "service_completed_successfully"}}}, False),
+        ({"restart": "no", "depends_on": {"web": {"condition": "service_started", "restart": True}}}, {}, False),
+        ({"deploy": {"mode": "replicated-job", "labels": {"swarm.job.cron": "0 1 * * *"}}}, {}, False),
+    ],
+)
+def test_a_stopped_service_does_not_start_without_consent(tmp_path, app, web, stops):
+    planned = Planned(tmp_path, app, ended(), container(service="web"), beside={"web": web})
+    assert planned.words == ["move-setting:app.state"] * stops
+
+
+@pytest.mark.parametrize(
+    ("old", "stops"), [(ended("11:59:40"), False), (ended("11:50:00"), True), (ended(started="0001-01-01"), True)]
+)
+def test_a_project_may_be_stopped_as_a_whole(tmp_path, old, stops):
+    planned = Planned(tmp_path, {}, old, ended(service="web"), beside={"web": {}})
+    assert planned.words == ["move-setting:app.state"] * stops
+
+
+@pytest.mark.parametrize("ran", [True, False])
+@pytest.mark.parametrize("web", [ended(service="web"), container(service="web")])
+def test_a_retry_knows_which_containers_the_move_has_stopped(tmp_path, ran, web):
+    record = NEW.note_project(project_of(container(runs=ran), container(service="web")))
+    planned = Planned(tmp_path, {}, ended(), web, beside={"web": {}}, record=record)
+    assert planned.words == ["move-setting:app.state"] * (not ran)
+
+
+@pytest.mark.parametrize(
+    ("state", "app", "stops"),
+    [
+        ({"Health": {"Status": "unhealthy"}}, {}, True),
+        ({"Health": {"Status": "unhealthy"}}, {"healthcheck": {"disable": True}}, False),
+        ({"Health": {"Status": "unhealthy"}}, {"healthcheck": {"test": "curl"}}, False),
+        ({"Health": {"Status": "unhealthy"}, "Running": False, "FinishedAt": "2026-01-01T12:00:00Z"}, {}, False),
+        ({"Health": {"Status": "starting"}}, {}, False),
+        ({"Restarting": True}, {}, True),
+        ({"Restarting": True}, {"scale": 0}, False),
+    ],
+)
+def test_a_container_that_does_not_work_stops_the_move_until_its_remedy_is_taken(tmp_path, state, app, stops):
+    old = set_fields(container(), State=state, Config={"Healthcheck": {"Test": ["CMD-SHELL", "wget"]}})
+    planned = Planned(tmp_path, {"healthcheck": {"test": "wget"}, **app}, old)
+    assert planned.words == ["move-setting:app.state"] * stops
+
+
+@pytest.mark.parametrize(
+    ("key", "value", "section", "fields"),
+    [
+        ("user", "hidden", "Config", {"User": "hidden"}),
+        ("entrypoint", "hidden", "Config", {"Entrypoint": ["hidden"]}),
+        ("hostname", "hidden", "Config", {"Hostname": "hidden"}),
+        ("stop_grace_period", "0s", "Config", {"StopTimeout": 0}),
+        ("cap_add", ["chown"], "HostConfig", {"CapAdd": ["CAP_CHOWN"]}),
+        ("extra_hosts", ["a=[::1]"], "HostConfig", {"ExtraHosts": ["a:::1"]}),
+        ("cpus", 0.1, "HostConfig", {"NanoCpus": 100000001}),
+        ("gpus", "all", "HostConfig", {"DeviceRequests": [{"Count": -1}]}),
+        ("runtime", "nvidia", "HostConfig", {"Runtime": "nvidia"}),
+        ("security_opt", ["label:disable"], "HostConfig", {"SecurityOpt": ["label=disable"]}),
+    ],
+)
+def test_a_setting_that_the_file_does_not_explain_is_named_without_its_value(tmp_path, key, value, section, fields):
+    old = set_fields(container(), **{section: fields})
+    assert Planned(tmp_path, {key: value}, old).words == []
+    [finding] = Planned(tmp_path, {}, old).findings
+    assert finding.words == f"move-setting:app.{key}" and "hidden" not in str(finding)
+
+
+def test_what_the_engine_and_the_agent_have_set_is_no_difference(tmp_path):
+    defaults = {"ShmSize": 1 << 30, "Ulimits": [{"Name": "nofile", "Soft": 1, "Hard": 2}]}
+    old = set_fields(container(), HostConfig={**defaults, "Runtime": "crun", "Dns": ["10.57.0.2"]})
+    old.inspected["Config"]["Labels"]["swarm.agent.dns"] = "10.57.0.2"
+    engine = {"DefaultRuntime": "crun", "MemoryLimit": False}
+    assert Planned(tmp_path, {"mem_limit": "1g"}, old, defaults=defaults, engine=engine).words == []
+
+
+@pytest.mark.parametrize(("code", "signal", "count"), [(137, None, 1), (143, None, 0), (137, "SIGKILL", 0)])
+def test_a_container_that_the_stop_has_killed_is_named(code, signal, count):
+    stopped = project_of(set_fields(ended(code=code), Config={"StopSignal": signal}))
+    assert ["s-app-1 was killed" in it for it in warn_of_kills(project_of(container()), stopped)] == [True] * count
+    assert warn_of_kills(stopped, stopped) == []
+
+
+@pytest.mark.parametrize(("sizes", "fits"), [([], True), ([400, 200], True), ([400, 300], False)])
+def test_all_copies_together_must_fit(sizes, fits):
+    findings = checks.check_room(project_of(), [{"Size": size, "Room": 685} for size in sizes])
+    assert [it.words for it in findings] == ["move-space:s"] * (not fits)
+
+
+def test_the_subnets_are_known_even_after_an_attempt_has_removed_the_networks():
+    old = container()
+    for name, address in (("proxy", "172.19.0.4"), ("bridge", "172.17.0.2"), ("overlay", "10.57.0.3")):
+        old.inspected["NetworkSettings"]["Networks"][name] = {"IPAddress": address, "IPPrefixLen": 24}
+    record = replace(NEW, networks={"s_default": {"IPAM": {"Config": [{"Subnet": "172.18.0.0/16"}]}}})
+    assert list_subnets(project_of(old, cluster_networks={"overlay"}), record) == ("172.18.0.0/16", "172.19.0.0/24")
+
+
+def test_neither_a_task_nor_a_cluster_network_makes_a_neighbour(tmp_path):
+    other = {"Names": ["/blog"], "Labels": {}, "Mounts": [], "NetworkSettings": {"Networks": {"proxy": {}}}}
+    assert Planned(tmp_path, {}, container(), others=[other], cluster_networks=frozenset({"proxy"})).words == []
+    task = {**other, "Labels": {"com.docker.swarm.task.id": "t"}}
+    assert Planned(tmp_path, {}, container(), others=[task]).words == []
 
 
 @pytest.mark.parametrize(

@@ -97,6 +97,8 @@ HARMLESS = {
     "a further network": {"/ networks": {"back": None}, "db networks": ["default", "back"]},
     "a new service": {"cache": SERVICE},
     "a worker with the same secrets": {"worker": {**SERVICE, "env_file": "app.env", "secrets": ["key"]}},
+    "a trusted LAN": {"web environment TRUSTED": "192.168.1.0/24,172.31.0.0/16"},
+    "all private ranges": {"./conf/a": "allow 172.16.0.0/12;\nallow 10.0.0.0/8;"},
     "a renamed secret": {"/ secrets": {"sign": {"file": "key"}}, "web secrets": ["sign"]},
 }
 WITHOUT_RESTART = {
@@ -132,6 +134,9 @@ HARMFUL = {
     ),
 }
 WARNED = {
+    "a variable that trusts Compose": ({"web environment TRUSTED": "172.16.0.0/12"}, "subnet:web.TRUSTED"),
+    "a file that trusts Compose": ({"./conf/a": "set_real_ip_from 172.18.0.0/16;"}, "subnet:web:/conf/a"),
+    "a secret that trusts Compose": ({"~/key": "host all all 172.18.0.0/16"}, "subnet:web:/run/secrets/key"),
     "an open database": ({"db ports": ["5432:5432"]}, "open:shop_db:5432"),
     "a service that has left the files": ({"db": GONE}, "not-applied:shop_db"),
     "new labels of a volume": ({"/ volumes data": {"labels": {"a": "b"}}}, "not-applied:shop_data"),
@@ -211,6 +216,13 @@ async def test_a_warning_about_the_plan_has_a_kind_and_a_subject(shop, team, usu
     document = await report(shop, "deploy --dry-run")
     [finding] = [it for it in document["Findings"] if f"{it['Kind']}:{it['Subject']}" == words]
     assert finding["Severity"] == "warning" and sum(finding["Fact"] in text for text in document["Warnings"]) == 1
+
+
+async def test_a_trusted_range_is_named_only_when_it_changes(shop, team, usual):
+    edits = {"web environment TRUSTED": "172.16.0.0/12", "./conf/a": "allow 172.18.0.0/16;"}
+    for tag, count in (("2", 2), ("3", 0)):
+        change_project(team, "admin", edits | {"web image": f"web:{tag}"})
+        assert sum(it["Kind"] == "subnet" for it in (await report(shop, "deploy"))["Findings"]) == count
 
 
 async def test_a_released_flag_allows_its_kinds_and_names_each_subject(shop, team, usual):

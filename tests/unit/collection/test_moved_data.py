@@ -110,6 +110,28 @@ def small_disk(engine):
     subprocess.run(["umount", "--lazy", folder], check=True)
 
 
+async def test_the_host_measures_an_original_and_its_room(small_disk, door, original):
+    (original / "film").write_bytes(b"x" * 2**21)
+    _status, answer = await door.call("POST", f"/swarm-agent/v1/originals/s.up/measure?source={original}")
+    assert answer["Room"] <= 2**20 and 2**21 < answer["Size"] < 2**22
+
+
+@pytest.mark.parametrize("target", ["/photo", "/bin/link"])
+async def test_a_mounted_file_is_read_with_its_owner_and_mode(door, engine, original, target):
+    os.chown(original / "photo", 70, 71)
+    (original / "photo").chmod(0o640)
+    base = engine.docker("create", "--network=none", IMAGE, "perl", "-e", "symlink 'cat', '/bin/link'")
+    engine.docker("start", "--attach", base)
+    labels = [f"--label={PROJECT}=files", "--label=com.docker.compose.oneoff=False"]
+    engine.docker("create", *labels, f"--volume={original}/photo:{target}:ro", engine.docker("commit", base))
+    server = ComposeHost(Client(str(door.path)), "files", NODE_ID, "first")
+    project = await asyncio.to_thread(lambda: server.add_details(server.read_project(), [], {"": {target: {}}}))
+    engine.remove_containers()
+    [found] = project.containers
+    assert (found.files, found.permissions) == ({target: {target: b"old"}}, {target: (70, 71, 0o640)})
+    assert project.defaults["ShmSize"] == 64 << 20
+
+
 async def test_a_full_disk_undoes_the_move_and_frees_the_room(small_disk, upgraded, engine, original, uninstall):
     (original / "film").write_bytes(b"x" * (room.RESERVE + 2**21))
     labels = [f"--label={PROJECT}=s", "--label=com.docker.compose.oneoff=False"]

@@ -12,6 +12,7 @@ from ..resources.stack_variables import digest_variables
 from . import stored
 from .builds import Build, choose_image_name, include_base_digests, translate_build
 from .folder_kinds import Recall, recall_nothing
+from .folder_ranges import find_folder_ranges
 from .former_name import find_former_values
 from .keys import FILE
 from .labels import warn_about_replaced_labels
@@ -94,6 +95,7 @@ def _translate_unmasked_project(project: Project, recall: Recall) -> Translation
             folders=local.describe_folders(),
             gaps=local.gaps,
             outer_copies=local.list_outer_copies(),
+            folder_ranges={path: find_folder_ranges(content) for path, (_digest, content) in local.images.items()},
             former_values=find_former_values(project),
             strays=[
                 it for name, node in services.items() for it in find_stray_paths(to_cluster_name(name), node, project)
@@ -209,6 +211,8 @@ def _make_steps(project: Project, found: dict[str, Any], after: Needs, built: di
         steps[short] = make_step(service, found[short], after[name], build.digest if build else None, local[short])
         if build:
             steps[short]["base_image"] = build.base
+        if read_only := [item.get("target") for item in service["volumes"] if item["read_only"]]:
+            steps[short]["read_only"] = read_only
         if blanks := project.blank_env_files.get(name):
             steps[short]["blank_env_files"] = blanks
         if replaced := project.replaced_env_files.get(name):

@@ -61,6 +61,7 @@ class Step(TypedDict):
     addressed_ports: NotRequired[list[int]]  # the targets of the ports whose address the file names
     blank_env_files: NotRequired[dict[str, str]]  # a message for each env file that has no text
     replaced_env_files: NotRequired[dict[str, str]]  # the same for each missing one that has been imported
+    read_only: NotRequired[list[str]]  # the targets that the file mounts with :ro
     places: dict[str, str]  # FILE:LINE: KEY for fields of its spec; "" has the service's own
 
 
@@ -186,6 +187,7 @@ class Desired:
     gaps: list[Gap] = field(default_factory=list)
     strays: list[StrayPath] = field(default_factory=list)
     outer_copies: dict[str, str] = field(default_factory=dict)  # the place of each content outside of the project
+    folder_ranges: dict[str, dict[str, list[str]]] = field(default_factory=dict, repr=False)  # by folder and file
     former_values: list[FormerValue] = field(default_factory=list, repr=False)
     variables: VariableFacts = field(default_factory=VariableFacts, repr=False)
     stack_file: bool = False  # it means what it means to `docker stack deploy`

@@ -18,6 +18,7 @@ from ..resources.service import IMAGE, PLATFORMS, Services
 from ..resources.service_values import image_name
 from ..resources.stack import KINDS, NAMESPACE
 from ..resources.survey import HostSurvey, survey_hosts
+from ..rules.subnets import DEFAULT_POOL
 from .changes import CreateNetwork, Plan
 from .checks.hosts_in_use import expand_slots, list_publications, list_written_volumes
 from .checks.ownership import is_declared
@@ -56,7 +57,8 @@ def read_stack(access: Access, stack: str) -> State:
         return State(stack)
     level = volumes.read_feature_level(access.client)
     managed = volumes.list_managed_volumes(access.client) if level >= volumes.LEVEL else []
-    return State(stack, level, labels_of(cluster), all_services=access.ask("/services"), volumes=managed)
+    pools = tuple(cluster.get("DefaultAddrPool") or DEFAULT_POOL)
+    return State(stack, level, labels_of(cluster), all_services=access.ask("/services"), volumes=managed, pools=pools)
 
 
 def read_state(access: Access, services: Services, built: BuiltImages, desired: Desired, options: Options) -> State:

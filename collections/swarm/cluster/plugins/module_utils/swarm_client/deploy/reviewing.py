@@ -27,6 +27,7 @@ from .checks import (
     neighbours,
     ownership,
     previews,
+    subnets,
     uploads,
     variables,
 )
@@ -105,6 +106,7 @@ def _run_checks(review: Review) -> Iterator[Finding]:
     yield from previews.check_preview(desired, options) if desired.preview else ()
     yield from ancestry.check_ancestry(state, plan, options.origin, may_diverge=bool(desired.preview))
     yield from emptied.check_emptied(desired, state, plan, options.origin)
+    yield from subnets.check_subnets(desired, state, plan)
     yield from uploads.check_deployment(desired, state, options.origin)
     read_kept = partial(history.read_deployed_services, review.client)
     yield from machine.check_machine(desired, state, plan, options.origin, read_kept)

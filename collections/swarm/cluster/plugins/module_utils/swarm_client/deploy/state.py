@@ -11,6 +11,7 @@ from ..resources.patch import labels_of, read
 from ..resources.stack import KINDS, NAMESPACE
 from ..resources.survey import HostSurvey
 from ..rules import programs
+from ..rules.subnets import DEFAULT_POOL
 
 LEVEL = 4
 """The feature level with kept folders, project folders, and tasks that follow Compose."""
@@ -102,6 +103,8 @@ class State:
     contested_names: frozenset[tuple[str, str]] = frozenset()  # of secrets and configs, each with its kind
     moved_files: dict[str, dict[str, FileOwner]] = field(default_factory=dict)  # by service and target; private ones
     survey: tuple[HostSurvey, ...] = ()  # what the cluster did not create; empty with a manager before 0.9
+    pools: tuple[str, ...] = DEFAULT_POOL  # from which new networks get their subnets
+    compose_subnets: tuple[str, ...] | None = None  # in a move: those that Compose's containers leave
 
     def is_own(self, item: Json) -> bool:
         """Return whether an object belongs to the stack."""

@@ -9,17 +9,22 @@ from ...api.answers import Json
 from ...resources.patch import read
 from ...resources.survey import HostSurvey
 from ...rules.findings import Finding, Kind, Severity
-from ...rules.words import join_names
+from ...rules.folders import clean_path, is_inside
+from ...rules.markers import MARKERS
+from ...rules.words import format_count, format_size, join_names
 from ..changes import CreateNetwork, Plan
 from ..checks.hosts_in_use import list_publications
 from ..data.kept_folders import FOLDER
-from ..data.project_folders import PATH, read_mount_labels
+from ..data.merges import format_paths
+from ..data.project_folders import MOST_NAMED, PATH, read_mount_labels
 from ..data.storage import read_fixed_host
-from ..desired import BRACES, Desired, Options, parse_environment
+from ..desired import Desired, Options, parse_environment
 from ..state import SLOT, State, list_mounts
 from .mounts import DataPlan, is_part_of, list_sent_files
 from .project import PROJECT, Container, Files, Project
 from .record import Record
+from .settings import list_differences
+from .states import find_state_change
 
 MOVE = Kind(
     "move", Severity.CONSENT, "the project", "A host has a Compose project of this name. The stack replaces it."
@@ -27,14 +32,12 @@ MOVE = Kind(
 VARIABLE = Kind(
     "move-variable", Severity.CONSENT, "`SERVICE.NAME`", "A variable differs from that of the Compose container."
 )
-FILE = Kind(
-    "move-file", Severity.CONSENT, "`SERVICE:PATH`", "A secret, a file or a read-only folder differs from the server's."
-)
+FILE = Kind("move-file", Severity.CONSENT, "`SERVICE:PATH`", "A secret, a file or a folder differs from the server's.")
 SETTING = Kind(
     "move-setting",
     Severity.CONSENT,
     "`SERVICE.KEY`, a service or a file",
-    "The stack lacks a port, the command, a running service or a compose file of the Compose project.",
+    "A port, a setting, the state of a service or a compose file differs from the Compose project's.",
 )
 IMAGE = Kind("move-image", Severity.CONSENT, "the service", "The Compose container runs another version of the image.")
 LEFT = Kind("move-without", Severity.CONSENT, "`SERVICE:PATH`", "The data of a Compose container's mount stays behind.")
@@ -45,6 +48,8 @@ NEIGHBOUR = Kind(
     "the other project or container",
     "It shares a network or a folder with the Compose project, but will not share it with the stack.",
 )
+SPACE = Kind("move-space", Severity.CONSENT, "the project", "The host lacks the room for the copies of the data.")
+_TASK_ID = "com.docker.swarm.task.id"
 _SAME_FILES = "Deploy with the compose files and the .env that the server's containers were started with."
 _MANUAL = "See docs/how-to/from-compose.md."
 
@@ -133,9 +138,14 @@ def check_move(
     files = list_sent_files(desired)
     for container in (it for it in project.containers if it.service in plan.services):
         yield from _compare_variables(container, plan.services[container.service].spec)
-        yield from _compare_settings(container, plan.services[container.service].spec)
-        yield from _compare_files(container, files[container.service])
+        yield from _compare_ports(container, plan.services[container.service].spec)
+        yield from _compare_files(container, files[container.service], desired)
         yield from _compare_image(container, desired, state, project)
+    for service in sorted({it.service for it in project.containers} & plan.services.keys()):
+        yield from _compare_settings(service, desired, plan, project)
+        if change := find_state_change(service, desired, plan, project, record):
+            yield Finding(SETTING, f"{service}.state", *change)
+    yield from _compare_merged_folders(desired, state, data)
     for service in sorted({it.service for it in project.containers if it.runs} - plan.needs.keys()):
         remedy = "If it has a profile, name that with --profile (profiles in Ansible)."
         yield Finding(SETTING, service, f"Compose runs the service {service}, but the stack would not", remedy)
@@ -166,11 +176,19 @@ def compare_compose_files(project: Project, files: Sequence[str]) -> Iterator[Fi
             yield Finding(SETTING, name, f"Compose has also read {path}, and this deployment has not", _SAME_FILES)
 
 
-def _compare_settings(container: Container, spec: Json) -> Iterator[Finding]:
-    service, command = container.service, container.inspected["Config"].get("Cmd") or []
-    planned = [word.replace(BRACES, "{{") for word in read(spec, "TaskTemplate.ContainerSpec.Args") or ()]
-    if command != planned and (planned or command != read(container.image, "Config.Cmd")):
-        yield Finding(SETTING, f"{service}.command", f"service {service} would get another command", _SAME_FILES)
+def _compare_settings(service: str, desired: Desired, plan: Plan, project: Project) -> Iterator[Finding]:
+    spec, containers = plan.services[service].spec, project.list_containers(service)
+    for key, container in list_differences(containers, spec, desired.services[service], project).items():
+        fact = f"service {service} would get another value for `{key}` than its container {container.name} has"
+        yield Finding(SETTING, f"{service}.{key}", fact, f"{_SAME_FILES} `docker inspect` shows the container's.")
+    planned, working = desired.services[service].get("replicas"), sum(it.works for it in containers)
+    if planned not in (None, len(containers), working):
+        fact = f"service {service} would get {format_count(planned, 'task')}, but Compose has {len(containers)}"
+        yield Finding(SETTING, f"{service}.replicas", fact, f"To keep the number, write `scale: {len(containers)}`.")
+
+
+def _compare_ports(container: Container, spec: Json) -> Iterator[Finding]:
+    service = container.service
     addresses = {f"{it.number}/{it.protocol}": it.subnets for it in list_publications([spec])}
     for target, bindings in (read(container.inspected, "HostConfig.PortBindings") or {}).items():
         for binding in (it for it in bindings or () if it["HostPort"].isdecimal() and int(it["HostPort"])):
@@ -182,17 +200,51 @@ def _compare_settings(container: Container, spec: Json) -> Iterator[Finding]:
                 yield Finding(SETTING, f"{service}.{port}", fact, _SAME_FILES)
 
 
-def _compare_files(container: Container, sent: dict[str, Files]) -> Iterator[Finding]:
+def _compare_files(container: Container, sent: dict[str, Files], desired: Desired) -> Iterator[Finding]:
+    read_only = set(map(clean_path, desired.steps[container.service].get("read_only", ())))
     for mount in (it for it in container.mounts if it["Destination"] in sent):
         target = mount["Destination"]
-        if mount["RW"]:
+        if mount["RW"] and target not in read_only:
             fact = f"service {container.service} can write to {mount['Source']}, but would get a read-only copy"
-            remedy = "If it writes there, as to a SQLite database, mount the server's absolute path instead."
+            remedy = "If it only reads, add :ro. If it writes, as to SQLite, mount the server's absolute path instead."
             yield Finding(LEFT, f"{container.service}:{target}", fact, remedy)
+        if reason := container.unread.get(target):
+            fact = f"cannot compare {target} of service {container.service} with {mount['Source']}: {reason}"
+            yield Finding(FILE, f"{container.service}:{target}", fact, "Compare it with your project's by hand.")
+            continue
         old, new = container.files.get(target, {}), sent[target]
-        if paths := sorted(it for it in {*old, *new} if old.get(it) != new.get(it)):
+        inner = [it["Destination"] for it in container.mounts if it["Destination"].startswith(f"{target}/")]
+        differing = (it for it in {*old, *new} if old.get(it) != new.get(it))
+        if paths := sorted(it for it in differing if not any(is_inside(it, other) for other in inner)):
             fact = f"service {container.service} would not get {join_names(paths)} as in the server's {mount['Source']}"
             yield Finding(FILE, f"{container.service}:{target}", fact, "Copy the server's files into your project.")
+
+
+def _compare_merged_folders(desired: Desired, state: State, data: DataPlan) -> Iterator[Finding]:
+    """Yield the folders whose copies would get files from this machine. The server may have deleted those since."""
+    for folder in (it for it in desired.folders if it["volume"] in data.copies and it["volume"] in state.volume_files):
+        volume = folder["volume"]
+        added = [it for it in state.volume_files[volume].changed if posixpath.basename(it) not in MARKERS]
+        if not added:
+            continue
+        mounts = ((short, mount) for short, given in desired.services.items() for mount in given["mounts"])
+        subject = next(f"{short}:{mount['target']}" for short, mount in mounts if mount.get("source") == volume)
+        fact = (
+            f"the stack would get {format_paths(folder['path'], added, MOST_NAMED)} from this machine, which the "
+            f"server's {data.copies[volume]} does not have"
+        )
+        yield Finding(FILE, subject, fact, "If they are old data, remove them from your project.")
+
+
+def check_room(project: Project, measured: Sequence[Json]) -> Iterator[Finding]:
+    """Yield a finding if the copies do not fit. `measured` has the host's answer for each."""
+    size, room = sum(it["Size"] for it in measured), min((it["Room"] for it in measured), default=0)
+    if size > room:
+        fact = (
+            f"the copies of the data need {format_size(size)}, but {project.hostname} has room for {format_size(room)}"
+        )
+        remedy = "Make room in Docker's data folder, or mount a large folder by its absolute path, which needs no copy."
+        yield Finding(SPACE, project.name, fact, remedy)
 
 
 def _compare_image(container: Container, desired: Desired, state: State, project: Project) -> Iterator[Finding]:
@@ -245,8 +297,9 @@ def _check_neighbours(plan: Plan, project: Project, data: DataPlan) -> Iterator[
             fact = f"the one-off container {other['Names'][0].lstrip('/')} of {project.name} is running"
             yield refuse_move(project.name, fact, "Wait for it, or stop it.")
     joined = {name for it in project.containers for name in it.endpoints} - {"bridge", "host", "none"}
-    for network in sorted(joined):
-        for owner in sorted(set(map(_name_owner, project.list_guests(network))) - {project.name}):
+    for network in sorted(joined - project.cluster_networks):
+        guests = [it for it in project.list_guests(network) if _TASK_ID not in (it["Labels"] or {})]
+        for owner in sorted(set(map(_name_owner, guests)) - {project.name}):
             fact = f"{owner} shares the network {network} with {project.name}, and could not reach the stack on it"
             severity = Severity.ERROR if network in _list_new_networks(plan) else None  # the stack needs its name
             remedy = f"Connect it through a published port or an overlay, and disconnect it from {network}. {_MANUAL}"

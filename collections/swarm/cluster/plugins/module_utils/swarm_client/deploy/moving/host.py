@@ -4,24 +4,21 @@ from __future__ import annotations
 
 import contextlib
 import http.client
-import io
-import posixpath
 from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
-from urllib.parse import urlencode
 
 from ...api.answers import Json
-from ...api.client import Client, join_path
+from ...api.client import Client
 from ...api.errors import ApiError, parse_refusal
 from ...api.polling import PATIENCE, poll
 from ...resources.patch import read
 from ..image.images import query_each
+from .files import add_files, is_unknown_call
 from .project import PROJECT, Container, Files, Project, group_by_start
 from .record import Record
 
 SILENCE = 24 * 3600.0  # seconds; a host sends nothing while it stops a container or copies a folder
-_LARGEST_ARCHIVE = 5 << 20  # bytes; more than any folder that travels as configs
 
 
 class NodeClient(Client):
@@ -76,35 +73,32 @@ class ComposeHost:
         found = query_each(lambda it: self._client.find(f"/images/{it}/json") or {}, names)
         containers = []
         for container in project.containers:
-            targets = {it["Destination"] for it in container.mounts} & files.get(container.service, {}).keys()
-            contents = {target: self._read_files(container, target) for target in targets}
-            containers.append(Container(container.inspected, found[container.inspected["Image"]], contents))
+            with_image = replace(container, image=found[container.inspected["Image"]])
+            containers.append(add_files(self._client, project.name, with_image, files.get(container.service, {})))
+        joined = {name for it in project.containers for name in it.endpoints}
+        local = {it["Name"] for it in self._client.get("/networks") if it["Scope"] == "local"}
         return replace(
             project,
             containers=containers,
             host_volumes=frozenset(it["Name"] for it in self._client.get("/volumes")["Volumes"] or ()),
             image_ids={name: image["Id"] for name, image in found.items() if image},
+            cluster_networks=frozenset(joined - local),
+            defaults=self.ask_original("defaults", project.name),
+            engine=self._client.get("/info"),
         )
-
-    def _read_files(self, container: Container, path: str) -> Files:
-        """Return the regular files of a mount; none if it is unreadable or large."""
-        import tarfile  # other deployments start faster without it
-
-        target, packed = join_path("/containers", container.id, f"archive?{urlencode({'path': path})}"), bytearray()
-        try:
-            for piece in self._client.stream("GET", target):
-                packed += piece
-                if len(packed) > _LARGEST_ARCHIVE:
-                    return {}
-        except ApiError:
-            return {}
-        with tarfile.open(fileobj=io.BytesIO(packed)) as archive:
-            opened = {member.name: archive.extractfile(member) for member in archive if member.isfile()}
-            return {posixpath.join(posixpath.dirname(path), name): it.read() for name, it in opened.items() if it}
 
     def call_original(self, action: str, volume: str, source: str, listing: Json | None = None) -> Json:
         """Make one of the calls in the agent's api/originals.py."""
         return dict(self._patient.post(f"/swarm-agent/v1/originals/{volume}/{action}", listing, source=source))
+
+    def ask_original(self, action: str, name: str, source: str = "") -> Json:
+        """Like `call_original`, but return an empty answer if the agent is too old for the call."""
+        try:
+            return self.call_original(action, name, source)
+        except ApiError as error:
+            if not is_unknown_call(error):
+                raise
+            return {}
 
     def stop_containers(self, project: Project) -> None:
         """Stop the containers for good, dependents first. The engine knows their signals and grace periods."""

@@ -27,6 +27,7 @@ from .host import ComposeHost
 from .mounts import DataPlan
 from .project import Project
 from .record import Record, RecordStore
+from .states import warn_of_kills
 from .undo import undo_move
 
 
@@ -55,7 +56,7 @@ class Move:
             if not is_resumed:
                 self._send_images(state, plan)
                 self._note_intent(state, plan, lock)
-                self._stop_and_copy(plan, lock, tell)
+                self._stop_and_copy(plan, lock, tell, warnings)
             yield
         except ClientError as error:
             if is_resumed:  # the stack may have run for days
@@ -89,10 +90,12 @@ class Move:
         lock.confirm()
         self._records.write(self.record)
 
-    def _stop_and_copy(self, plan: Plan, lock: Lock, tell: Tell) -> None:
+    def _stop_and_copy(self, plan: Plan, lock: Lock, tell: Tell, warnings: list[str]) -> None:
         tell(f"Stopping the Compose project on {self.project.hostname}.")
         self.host.stop_containers(self.project)
-        stopped = self.record.note_project(self._read_stopped_project())
+        ended = self._read_stopped_project()
+        warnings += warn_of_kills(self.project, ended)
+        stopped = self.record.note_project(ended)
         self.host.remove_networks(self.record)
         tell("Handing its data to the stack.")
         query_each(lambda it: self._fill_volume(it, lock), {*self.data.copies, *(self.data.in_place & plan.volumes)})

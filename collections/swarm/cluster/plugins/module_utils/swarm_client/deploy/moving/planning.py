@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from ipaddress import ip_network
 
+from ...api.answers import Json
 from ...api.client import Client
 from ...api.errors import ClientError
 from ...api.reading import Access
-from ...resources.patch import labels_of
+from ...resources.patch import labels_of, read
 from ...resources.survey import HostSurvey
 from ..changes import Plan
 from ..data import merges
@@ -96,6 +98,7 @@ def assume_host(desired: Desired, state: State, project: Project) -> State:
 
 
 def _plan_rest(move: Move, state: State) -> tuple[State, Plan, Move]:
+    state = replace(state, compose_subnets=())  # they were checked while Compose ran
     plan = make_plan(move.desired, state, move.options)
     plan.findings.append(checks.describe_move(move.project))
     plan.notes.append("Compose is stopped and the stack has its data, so nothing is copied again.")
@@ -109,11 +112,32 @@ def _plan_whole(move: Move, state: State) -> tuple[State, Plan, Move]:
     data = plan_data(project, desired, make_plan(desired, state, move.options), is_only_host=len(state.nodes) == 1)
     move = replace(move, project=project, data=data)
     state = replace(state, volume_files=state.volume_files | _preview_merges(move))
+    state = replace(state, compose_subnets=list_subnets(project, move.record))
     plan = make_plan(desired, state, move.options)
     plan.findings += checks.check_move(desired, state, plan, project, data, move.record)
     plan.findings += checks.compare_compose_files(project, move.options.origin.files)
+    plan.findings += checks.check_room(project, _measure_copies(move))
     plan.notes += checks.describe_data(data)
     return state, plan, move
+
+
+def list_subnets(project: Project, record: Record) -> tuple[str, ...]:
+    """Return the IPv4 subnets that the containers leave. An earlier attempt may have removed their networks."""
+    networks = [*project.networks, *record.networks.values()]
+    subnets = {entry.get("Subnet", "") for it in networks for entry in read(it, "IPAM.Config") or ()}
+    for container in project.containers:
+        for name, endpoint in container.endpoints.items():
+            if endpoint.get("IPAddress") and name not in ("bridge", *project.cluster_networks):
+                subnets.add(str(ip_network(f"{endpoint['IPAddress']}/{endpoint['IPPrefixLen']}", strict=False)))
+    return tuple(sorted(it for it in subnets if "." in it))
+
+
+def _measure_copies(move: Move) -> list[Json]:
+    """Return the host's answer for each copy. If a move has stopped Compose, only trying gets the site back."""
+    if move.record.containers and not any(it.runs for it in move.project.containers):
+        return []
+    answers = [move.host.ask_original("measure", volume, source) for volume, source in move.data.copies.items()]
+    return [it for it in answers if it]
 
 
 def _preview_merges(move: Move) -> dict[str, VolumeFiles]:

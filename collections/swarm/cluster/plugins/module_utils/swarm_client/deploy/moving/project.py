@@ -13,6 +13,8 @@ PROJECT = "com.docker.compose.project"
 _NEVER = "0001-"  # how the start time of a new container begins
 Files = dict[str, bytes]
 """The contents of files, by their paths in a container."""
+Permissions = dict[str, tuple[int, int, int]]
+"""The uid, gid and mode of files, by their paths in a container."""
 
 
 @dataclass(frozen=True)
@@ -22,6 +24,8 @@ class Container:
     inspected: Json = field(repr=False)
     image: Json = field(default_factory=dict, repr=False)
     files: dict[str, Files] = field(default_factory=dict, repr=False)
+    permissions: Permissions = field(default_factory=dict, repr=False)  # of those files
+    unread: dict[str, str] = field(default_factory=dict)  # by target: why `files` lacks a mount
 
     def read_label(self, name: str) -> str:
         """Return one of Compose's labels, or ""."""
@@ -43,6 +47,16 @@ class Container:
     @property
     def runs(self) -> bool:
         return bool(self.inspected["State"]["Running"])
+
+    @property
+    def works(self) -> bool:
+        """Return whether it runs, and is neither paused nor between two crashes."""
+        return self.runs and not any(self.inspected["State"].get(it) for it in ("Paused", "Restarting"))
+
+    @property
+    def is_unhealthy(self) -> bool:
+        """A stop sets the same status."""
+        return self.works and read(self.inspected, "State.Health.Status") == "unhealthy"
 
     @property
     def started_at(self) -> str:
@@ -80,6 +94,13 @@ class Project:
     others: list[Json] = field(default_factory=list)
     host_volumes: frozenset[str] = frozenset()
     image_ids: dict[str, str] = field(default_factory=dict)  # what the stack's image names stand for on this host
+    cluster_networks: frozenset[str] = frozenset()  # those that its containers have joined
+    defaults: Json = field(default_factory=dict)  # what the engine puts into a HostConfig; empty with an older agent
+    engine: Json = field(default_factory=dict, repr=False)  # its answer to /info
+
+    def list_containers(self, service: str) -> list[Container]:
+        """Return a service's containers."""
+        return [it for it in self.containers if it.service == service]
 
     def list_guests(self, network: str) -> list[Json]:
         """Return the other containers on a network."""

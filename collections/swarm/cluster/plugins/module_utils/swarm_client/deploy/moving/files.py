@@ -1,0 +1,87 @@
+"""Reads the files that a Compose container has in its small mounts, with their owners and modes.
+
+The engine is asked first, because every agent passes that call on. It refuses all paths of a container that has a mount
+on a symbolic link, such as /etc/localtime, or of a file inside a read-only mount. The agent then reads the source.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import io
+import posixpath
+from collections.abc import Collection, Iterable
+from dataclasses import replace
+from urllib.parse import urlencode
+
+from ...api.answers import Json
+from ...api.client import Client, join_path
+from ...api.errors import ApiError, Kind
+from .project import Container, Files, Permissions, name_source
+
+_LARGEST_ARCHIVE = 5 << 20  # bytes; more than any folder that travels as configs
+
+
+class _Unreadable(Exception):
+    """The message says why."""
+
+
+def is_unknown_call(error: ApiError) -> bool:
+    """Return whether an agent is too old for a call. A worker takes such a call for one of the managers."""
+    return error.status == 404 or error.kind == Kind.WORKER
+
+
+def add_files(client: Client, stack: str, container: Container, targets: Collection[str]) -> Container:
+    """Return the container with the files of its mounts at these targets. Raises ClientError."""
+    files: dict[str, Files] = {}
+    permissions: Permissions = {}
+    unread: dict[str, str] = {}
+    for mount in (it for it in container.mounts if it["Destination"] in targets):  # an inner one comes later
+        try:
+            files[mount["Destination"]], found = _read_mount(client, stack, container, mount)
+            permissions |= found
+        except _Unreadable as error:
+            unread[mount["Destination"]] = str(error)
+    return replace(container, files=files, permissions=permissions, unread=unread)
+
+
+def _read_mount(client: Client, stack: str, container: Container, mount: Json) -> tuple[Files, Permissions]:
+    target = mount["Destination"]
+    of_engine = join_path("/containers", container.id, f"archive?{urlencode({'path': target})}")
+    try:
+        return _unpack_archive(_download(client.stream("GET", of_engine)), target)
+    except (ApiError, _Unreadable) as error:
+        reason = error.reason if isinstance(error, ApiError) else str(error)
+    try:
+        packed = _download(client.stream("POST", f"/swarm-agent/v1/originals/{stack}/read", source=name_source(mount)))
+    except ApiError as error:
+        raise _Unreadable(reason if is_unknown_call(error) else error.reason) from None
+    return _unpack_archive(packed, target)
+
+
+def _download(pieces: Iterable[bytes]) -> bytes:
+    packed = bytearray()
+    for piece in pieces:
+        packed += piece
+        if len(packed) > _LARGEST_ARCHIVE:
+            raise _Unreadable(f"it is larger than {_LARGEST_ARCHIVE >> 20} MiB")
+    return bytes(packed)
+
+
+def _unpack_archive(packed: bytes, target: str) -> tuple[Files, Permissions]:
+    """Return the files of an archive whose first entry is the target. A link counts as the file that it leads to."""
+    import tarfile  # other deployments start faster without it
+
+    files: Files = {}
+    permissions: Permissions = {}
+    with tarfile.open(fileobj=io.BytesIO(packed)) as archive:
+        members = archive.getmembers()
+        if members[0].issym():
+            raise _Unreadable("the image has a symbolic link there")
+        for member in members:
+            path = posixpath.normpath(posixpath.join(target, member.name.partition("/")[2]))
+            with contextlib.suppress(KeyError, RecursionError):  # a link leads out of the folder, or to itself
+                if opened := archive.extractfile(member):
+                    files[path] = opened.read()
+            if member.isfile() or member.islnk():
+                permissions[path] = member.uid, member.gid, member.mode & 0o7777
+    return files, permissions

@@ -1,0 +1,276 @@
+"""Compares the settings of a Compose container with those that its task would get. No I/O.
+
+`_SETTINGS` has a row for each key of a compose file. It reads the values of the container and of the planned service,
+in one spelling. Where the service sets nothing, the defaults of the container's image and engine count.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+from typing import Any, NamedTuple
+
+from ...api.answers import Json
+from ...resources.patch import read
+from ...resources.service_values import capabilities
+from ...rules.folders import clean_path, is_inside
+from ...rules.values import SECOND
+from ..desired import BRACES
+from .project import Container, Project
+
+_GRACE_SECONDS, _SHM_BYTES = 10, 64 << 20  # the engine's defaults
+_SHORT_ID = re.compile(r"[0-9a-f]{12}")
+_GIVEN_DNS = "swarm.agent.dns"  # the label with the servers that the agent gives a container on a cluster network
+_HEALTH_FIELDS = ("Test", "Interval", "Timeout", "StartPeriod", "StartInterval", "Retries")
+
+
+@dataclass(frozen=True)
+class _Pair:
+    """A container, and the service that replaces it. `given` has the service's options."""
+
+    container: Container
+    spec: Json
+    given: Json
+    project: Project
+
+    def config(self, field: str) -> Any:
+        return read(self.container.inspected, f"Config.{field}")
+
+    def host(self, field: str) -> Any:
+        return read(self.container.inspected, f"HostConfig.{field}")
+
+    def image(self, field: str) -> Any:
+        return read(self.container.image, f"Config.{field}")
+
+    def task(self, field: str) -> Any:
+        return read(self.spec, f"TaskTemplate.ContainerSpec.{field}")
+
+    def limit(self, field: str) -> int:
+        return read(self.spec, f"TaskTemplate.Resources.Limits.{field}") or 0
+
+
+Values = tuple[object, object]
+"""A setting of the container, and of the task. All empty values are equal."""
+
+
+def _unquote(words: Iterable[str] | None) -> list[str]:
+    return [word.replace(BRACES, "{{") for word in words or ()]
+
+
+def _read_programs(pair: _Pair) -> tuple[Values, Values]:
+    """Return the entrypoints and the commands. An empty entrypoint only moves words from one to the other."""
+    old_start, old_rest = [it for it in pair.config("Entrypoint") or () if it], pair.config("Cmd") or []
+    new_start, new_rest = _unquote(pair.task("Command")), _unquote(pair.task("Args"))
+    if not new_start:
+        new_start, new_rest = pair.image("Entrypoint") or [], new_rest or pair.image("Cmd") or []
+    if old_start + old_rest == new_start + new_rest:
+        return ([], []), ([], [])
+    return (old_start, new_start), (old_rest, new_rest)
+
+
+def _read_hostnames(pair: _Pair) -> Values:
+    """Only a name that somebody has chosen counts."""
+    old = pair.config("Hostname") or ""
+    is_chosen = old and not _SHORT_ID.fullmatch(old) and pair.host("NetworkMode") != "host"
+    return old, (pair.task("Hostname") or "") if is_chosen else old
+
+
+def _read_extra_hosts(pair: _Pair) -> Values:
+    old = (re.split("[:=]", entry, maxsplit=1) for entry in pair.host("ExtraHosts") or ())
+    new = (entry.split() for entry in pair.task("Hosts") or ())
+    return {(name, address.strip("[]")) for name, address in old}, {(name, address) for address, name in new}
+
+
+def _read_devices(pair: _Pair) -> Values:
+    old = {f"{it['PathOnHost']}:{it['PathInContainer']}:{it['CgroupPermissions']}" for it in pair.host("Devices") or ()}
+    return old, set(pair.given.get("devices") or ())
+
+
+def _spell_security_option(option: str) -> str:
+    name, value, *_rest = [*re.split("[:=]", option, maxsplit=1), "true"]
+    return f"{name}={'custom' if name == 'seccomp' and value != 'unconfined' else value}"
+
+
+def _read_security_options(pair: _Pair) -> Values:
+    privileges = pair.task("Privileges") or {}
+    new = {f"no-new-privileges={str(bool(privileges.get('NoNewPrivileges'))).lower()}"}
+    new |= {"apparmor=unconfined"} if read(privileges, "AppArmor.Mode") == "disabled" else set()
+    new.add(f"seccomp={read(privileges, 'Seccomp.Mode') or 'default'}")
+    for part, value in (privileges.get("SELinuxContext") or {}).items():
+        new.add("label=disable" if part == "Disable" else f"label={part.lower()}:{value}")
+    implied = {"no-new-privileges=false", "apparmor=docker-default", "seccomp=default"}
+    if pair.host("Privileged") or "host" in (pair.host("PidMode"), pair.host("IpcMode")):  # the engine adds it
+        implied.add("label=disable")
+    return set(map(_spell_security_option, pair.host("SecurityOpt") or ())) - implied, new - implied
+
+
+def _read_ulimits(pair: _Pair) -> Values:
+    def index_limits(limits: list[Json] | None) -> dict[str, tuple[int, int]]:
+        return {it["Name"]: (it["Soft"], it["Hard"]) for it in limits or ()}
+
+    defaults = index_limits(pair.project.defaults.get("Ulimits"))
+    return defaults | index_limits(pair.host("Ulimits")), defaults | index_limits(pair.task("Ulimits"))
+
+
+def _read_name_servers(pair: _Pair) -> Values:
+    given = pair.config("Labels").get(_GIVEN_DNS, "").split(",")
+    return [it for it in pair.host("Dns") or () if it not in given], pair.task("DNSConfig.Nameservers")
+
+
+def _spell_signal(signal: str | None) -> str:
+    return (signal or "TERM").upper().removeprefix("SIG")
+
+
+def read_stop_signal(container: Container) -> str:
+    """Return the signal that stops a container, without SIG."""
+    return _spell_signal(container.inspected["Config"].get("StopSignal"))
+
+
+def read_grace_seconds(container: Container) -> int:
+    """Return how long a container may take to stop."""
+    seconds = container.inspected["Config"].get("StopTimeout")
+    return _GRACE_SECONDS if seconds is None else int(seconds)
+
+
+def _read_grace_periods(pair: _Pair) -> Values:
+    planned = pair.task("StopGracePeriod")
+    return read_grace_seconds(pair.container), _GRACE_SECONDS if planned is None else planned // SECOND
+
+
+def _read_shm_sizes(pair: _Pair) -> Values:
+    default = pair.project.defaults.get("ShmSize") or _SHM_BYTES
+    return pair.host("ShmSize") or default, int(pair.given.get("shm_size") or default)
+
+
+def _read_cpus(pair: _Pair) -> Values:
+    """Compose computes with less precision."""
+    quota = max(pair.host("CpuQuota") or 0, 0) / (pair.host("CpuPeriod") or 100_000)
+    return round((pair.host("NanoCpus") or 0) / 1e9 or quota, 4), round(pair.limit("NanoCPUs") / 1e9, 4)
+
+
+def _read_tmpfs(pair: _Pair) -> Values:
+    """A folder that travels as configs lies on a tmpfs too. mounts.py decides about the targets that have data."""
+    old = [*(pair.host("Tmpfs") or ()), *(it["Target"] for it in pair.host("Mounts") or () if it["Type"] == "tmpfs")]
+    new = {clean_path(it["Target"]) for it in pair.task("Mounts") or () if it["Type"] == "tmpfs"}
+    sent = [clean_path(it["target"]) for it in pair.given["configs"]]
+    below_files = {folder for folder in new if any(is_inside(it, folder) for it in sent)}
+    before = set(map(clean_path, old))
+    return before, new - (below_files - before) - {it["Destination"] for it in pair.container.mounts}
+
+
+def _spell_health_check(own: Json | None, of_image: Json | None) -> Json:
+    fields = {name: (own or {}).get(name) or (of_image or {}).get(name) for name in _HEALTH_FIELDS}
+    return fields if (fields["Test"] or ["NONE"])[0] != "NONE" else {}
+
+
+def has_same_health_check(container: Container, spec: Json) -> bool:
+    """Return whether a service's tasks would be checked as the container is."""
+    of_image = read(container.image, "Config.Healthcheck")
+    old = _spell_health_check(read(container.inspected, "Config.Healthcheck"), of_image)
+    return old == _spell_health_check(read(spec, "TaskTemplate.ContainerSpec.Healthcheck"), of_image)
+
+
+def _read_health_checks(pair: _Pair) -> Values:
+    """The user is asked to change a check that fails."""
+    return True, pair.container.is_unhealthy or has_same_health_check(pair.container, pair.spec)
+
+
+def _read_namespace(mode: str | None) -> str:
+    """Return whose namespace a container shares; "" for its own."""
+    owner = (mode or "").partition(":")[0]
+    return owner if owner in ("host", "none", "container") else ""
+
+
+def _read_network_modes(pair: _Pair) -> Values:
+    planned = next((it["name"] for it in pair.given["networks"] if it["name"] in ("host", "none")), "")
+    return _read_namespace(pair.host("NetworkMode")), planned
+
+
+def _read_runtimes(pair: _Pair) -> Values:
+    default = pair.project.engine.get("DefaultRuntime") or "runc"
+    return pair.host("Runtime") or default, pair.given.get("runtime") or default
+
+
+def _read_aliases(pair: _Pair) -> Values:
+    """Only a lost name counts, and not those that Compose and the engine make up."""
+    names = {name for endpoint in pair.container.endpoints.values() for name in endpoint.get("Aliases") or ()}
+    old = {it for it in names - {pair.container.name, pair.config("Hostname")} if not _SHORT_ID.fullmatch(it)}
+    return old, old & {name for network in pair.given["networks"] for name in network["aliases"]}
+
+
+class _Setting(NamedTuple):
+    key: str
+    read_values: Callable[[_Pair], Values]
+    support: str = ""  # the field of /info without which the engine drops the setting
+
+
+def _read_inherited(config: str, task: str) -> Callable[[_Pair], Values]:
+    return lambda it: (it.config(config) or it.image(config), it.task(task) or it.image(config))
+
+
+def _read_plain(
+    host: str, task: str, spell: Callable[[Any], object] = lambda value: value
+) -> Callable[[_Pair], Values]:
+    return lambda it: (spell(it.host(host) or ()), spell(it.task(task) or ()))
+
+
+def _read_folders(pair: _Pair) -> Values:
+    old, new = _read_inherited("WorkingDir", "Dir")(pair)
+    return clean_path(str(old or "/")), clean_path(str(new or "/"))
+
+
+def _read_stop_signals(pair: _Pair) -> Values:
+    return read_stop_signal(pair.container), _spell_signal(pair.task("StopSignal") or pair.image("StopSignal"))
+
+
+_SETTINGS = (
+    _Setting("entrypoint", lambda it: _read_programs(it)[0]),
+    _Setting("command", lambda it: _read_programs(it)[1]),
+    _Setting("user", _read_inherited("User", "User")),
+    _Setting("working_dir", _read_folders),
+    _Setting("hostname", _read_hostnames),
+    _Setting("extra_hosts", _read_extra_hosts),
+    _Setting("cap_add", _read_plain("CapAdd", "CapabilityAdd", lambda names: set(capabilities(names)))),
+    _Setting("cap_drop", _read_plain("CapDrop", "CapabilityDrop", lambda names: set(capabilities(names)))),
+    _Setting("privileged", lambda it: (it.host("Privileged"), it.given.get("privileged"))),
+    _Setting("devices", _read_devices),
+    _Setting("gpus", lambda it: (bool(it.host("DeviceRequests")), bool(it.given.get("gpus")))),
+    _Setting("security_opt", _read_security_options),
+    _Setting("sysctls", _read_plain("Sysctls", "Sysctls")),
+    _Setting("ulimits", _read_ulimits),
+    _Setting("dns", _read_name_servers),
+    _Setting("dns_search", _read_plain("DnsSearch", "DNSConfig.Search")),
+    _Setting("dns_opt", _read_plain("DnsOptions", "DNSConfig.Options", set)),
+    _Setting("group_add", _read_plain("GroupAdd", "Groups", set)),
+    _Setting("read_only", _read_plain("ReadonlyRootfs", "ReadOnly")),
+    _Setting("init", _read_plain("Init", "Init")),
+    _Setting("oom_score_adj", _read_plain("OomScoreAdj", "OomScoreAdj")),
+    _Setting("tty", lambda it: (it.config("Tty"), it.task("TTY"))),
+    _Setting("stdin_open", lambda it: (it.config("OpenStdin"), it.task("OpenStdin"))),
+    _Setting("stop_signal", _read_stop_signals),
+    _Setting("stop_grace_period", _read_grace_periods),
+    _Setting("shm_size", _read_shm_sizes),
+    _Setting("mem_limit", lambda it: (max(it.host("Memory") or 0, 0), it.limit("MemoryBytes")), "MemoryLimit"),
+    _Setting("cpus", _read_cpus, "CpuCfsQuota"),
+    _Setting("pids_limit", lambda it: (max(it.host("PidsLimit") or 0, 0), it.limit("Pids")), "PidsLimit"),
+    _Setting("tmpfs", _read_tmpfs),
+    _Setting("healthcheck", _read_health_checks),
+    _Setting("network_mode", _read_network_modes),
+    _Setting("pid", lambda it: (_read_namespace(it.host("PidMode")), it.given.get("pid"))),
+    _Setting("ipc", lambda it: (_read_namespace(it.host("IpcMode")), it.given.get("ipc"))),
+    _Setting("runtime", _read_runtimes),
+    _Setting("aliases", _read_aliases),
+)
+
+
+def list_differences(containers: list[Container], spec: Json, given: Json, project: Project) -> dict[str, Container]:
+    """Return each key of a compose file in which a service differs from its containers, with the first of those."""
+    found: dict[str, Container] = {}
+    for container in containers:
+        pair = _Pair(container, spec, given, project)
+        for setting in (it for it in _SETTINGS if project.engine.get(it.support, True)):
+            old, new = setting.read_values(pair)
+            if (old or new) and old != new:
+                found.setdefault(setting.key, container)
+    return found

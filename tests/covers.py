@@ -44,6 +44,7 @@ ROWS = (
         f"{DATA_PLANE} A/network/* A/system/netlink.py A/model/*/rows*",
         "network_* wire conntrack firewall data_path_guard",
     ),
+    ("A/network/*/*prox* A/network/reconciler.py L/deploy/plan/ipv6.py L/rules/ipv6_ports.py", "ipv6_ports"),
     (f"{DATA_PLANE} A/network/plan/drain.py A/worker/sockets.py", "rolling_load real_servers"),
     ("A/*encryption* L/*encryption* S/*encryption* A/*wireguard*", "encrypted_*"),
     (

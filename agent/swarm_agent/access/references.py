@@ -227,7 +227,8 @@ def ports(subject: Checked, given: list[PortConfig]) -> Found:
         number, protocol = port.published_port, port.protocol or "tcp"
         value = f"{number}/{protocol}"
         addresses = extensions.port_addresses(labels, subject.service.endpoint_spec, port)
-        extent = str((port.publish_mode or "ingress", addresses, extensions.publish_nodes(labels)))
+        has_ipv6 = extensions.answers_over_ipv6(labels, subject.service.endpoint_spec, port)
+        extent = str((port.publish_mode or "ingress", addresses, extensions.publish_nodes(labels), has_ipv6))
         if is_reserved(number) or number in of_hosts:
             yield Privilege("port", value, f"port {value} is reserved for the hosts and their routers", extent)
         elif any(value in node.description.ports for node in subject.owners.reader.all(Node)):

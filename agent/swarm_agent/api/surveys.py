@@ -18,6 +18,7 @@ from msgspec.structs import replace
 from swarm_agent.model.host.survey import BoundPort, ForeignListener, ForeignNetwork, HostSurvey, OutdatedName
 from swarm_agent.model.objects import Node
 from swarm_agent.model.service.depends_on import STACK
+from swarm_agent.network.kernel import docker_proxy
 from swarm_agent.rpc.engine_streams import ask_engines
 from swarm_agent.system.engine import EngineHttp, suppress_refusal
 from swarm_agent.system.listeners import SocketOwner, find_listeners
@@ -126,11 +127,12 @@ async def _list_concerned(engine: EngineClient, question: SurveyQuestion) -> lis
 
 
 def _select_foreign_listeners(listeners: Mapping[BoundPort, SocketOwner]) -> list[ForeignListener]:
-    """The managers have their own rules for the ports of the agent and the router."""
+    """The managers have their own rules for the ports of the agent and the router, and for published ports."""
     return [
         ForeignListener(port, f"{owner.name} (pid {owner.pid})" if owner.pid else "")
         for port, owner in listeners.items()
         if owner.pid != os.getpid() and "/swarm-router.service" not in owner.cgroups
+        if not docker_proxy.read_port(owner.pid)
     ]
 
 

@@ -130,6 +130,11 @@ class DataPlane:
         return self._welcome.networks
 
     @property
+    def proxied_ports(self) -> set[str]:
+        """The published ports that have a listener on this host, for IPv6, as 8080/tcp."""
+        return self.parts.network.proxied_ports if self.parts is not None else set()
+
+    @property
     def behind_nat(self) -> bool:
         """Whether the other hosts reach this one at an address that is not its own, such as a cloud's floating IP."""
         return not self._state.advertise_own and not is_here(self._state.data_path)

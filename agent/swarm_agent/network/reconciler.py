@@ -29,6 +29,7 @@ from .bridge_networks import BridgeNetworks, EngineNetworks
 from .choice import AUTO, choose, lacking_for_ipv6
 from .encryption_watch import EncryptionWatch
 from .kernel import conntrack, ipvs, rtnetlink, surroundings, wireguard
+from .kernel.docker_proxy import Proxies
 from .kernel.host import HostKernel
 from .plan.clashes import clashes
 from .plan.diff import Operation, summary
@@ -37,6 +38,7 @@ from .plan.encryption import LACKING
 from .plan.names import BRIDGE_PREFIX, MESH_LINK
 from .plan.plan import plan
 from .plan.plan_cache import PlanCache
+from .plan.proxies import plan_proxies
 from .plan.state import KernelState
 from .plan.tables import HeldPort, HostFacts, NetworkTables, NetworkUnavailable, duals_of
 from .report import MeshReport, Reporter
@@ -98,6 +100,7 @@ class NetworkReconciler:
         self._engine = engine or EngineNetworks(engine_socket)
         self._bridges = BridgeNetworks(self._engine, time.monotonic)
         self._kernel = HostKernel()
+        self._proxies = Proxies()
 
         self._tables = NetworkTables()
         self._generation = 0
@@ -133,6 +136,11 @@ class NetworkReconciler:
     def encryption(self) -> HostEncryption | None:
         """What this host does about the cluster's encryption; None if the cluster has none."""
         return self._encryption.status
+
+    @property
+    def proxied_ports(self) -> set[str]:
+        """The ports at which this host's proxies listen over IPv6, as 8080/tcp."""
+        return set(map(str, self._proxies.pids))
 
     async def tables_in_use(self, timeout: float) -> NetworkTables | None:
         """The tables of the last round, with saved and draining rows; None before the first. It waits up to `timeout`
@@ -299,13 +307,13 @@ class NetworkReconciler:
     def _disturbed(self) -> bool:
         """Whether an external change may have happened. If so, the next round reads the full state.
 
-        A change of WireGuard's sessions counts too, but needs no full read.
+        A change of WireGuard's sessions or of the proxies counts too, but needs no full read.
         """
         self._checked = time.monotonic()
         # No need to query the engine: removing an engine network also removes its bridge.
         if not self._kernel.undisturbed() or (self._lacking and not wireguard.available()):
             self._kernel.known = None
-        return self._kernel.known is None or self._encryption.is_outdated()
+        return self._kernel.known is None or self._encryption.is_outdated() or self._proxies.is_outdated()
 
     async def _round(self) -> tuple[str, ...]:
         """Plan and apply once. Returns the failures."""
@@ -322,7 +330,7 @@ class NetworkReconciler:
         self._check_clashes(tables)
         used = replace(tables, endpoints=self._draining.advance(tables.endpoints, tables.hosts, time.monotonic()))
         wanted = await asyncio.to_thread(plan, used, self._facts, self._cache)
-        wanted.problems += self._tolerated
+        wanted.problems += self._tolerated + await asyncio.to_thread(self._apply_proxies, tables)
 
         before = dict(self._bridges.networks)
         if not engine_failures:
@@ -364,6 +372,11 @@ class NetworkReconciler:
         if newly:
             self._on_applied(generation)
         return failures
+
+    def _apply_proxies(self, tables: NetworkTables) -> list[str]:
+        """Open and close ports over IPv6, and return the problems. A withdrawn row frees its port at once."""
+        ports, problems = plan_proxies(tables, self._facts)
+        return problems + self._proxies.apply(ports)
 
     async def _look(self) -> list[str]:
         """Read what the plan depends on besides the tables. Returns the engine's failures."""

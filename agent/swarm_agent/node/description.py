@@ -75,7 +75,10 @@ class Describer:
         return reboot_need.reason()
 
     async def _ports(self) -> list[str]:
-        worker, before = self._workload.worker, self._listening
-        of_tasks = worker.host_ports()  # a task may end or start meanwhile
+        before = self._listening
+        of_tasks = self._list_ports_of_tasks()  # a task may end or start meanwhile
         self._listening = await asyncio.to_thread(host_ports.listening)
-        return host_ports.reported(self._listening, before, of_tasks | worker.host_ports())
+        return host_ports.reported(self._listening, before, of_tasks | self._list_ports_of_tasks())
+
+    def _list_ports_of_tasks(self) -> set[str]:
+        return self._workload.worker.host_ports() | self._workload.data_plane.proxied_ports

@@ -195,7 +195,7 @@ def _routed(
 
 def _published(proxy: OwnProxy, owner: str, row: EndpointRow, tables: NetworkTables) -> Server | None:
     for port in row.ports:
-        if (port.protocol, port.mode, port.published) == ("tcp", "ingress", proxy.published) and port.target:
+        if (port.protocol, port.published) == ("tcp", proxy.published) and port.mode != "host" and port.target:
             return _server(owner, row, tables.ingress_id, (port.target, listener_of(proxy).protocol), tables)
     return None
 

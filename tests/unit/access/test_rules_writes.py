@@ -337,6 +337,10 @@ def test_a_volume_that_a_host_defines_with_options_is_no_plain_volume(world):
             spec(ports=[{"PublishedPort": 25}]),
         ),
         (
+            spec(ports=[{"PublishedPort": 25}]),
+            spec(labels={"swarm.publish.ipv6": "true"}, ports=[{"PublishedPort": 25}]),
+        ),
+        (
             spec(labels={"swarm.http.host": "blog.test", "swarm.http.path": "/shop"}),
             spec(labels={"swarm.http.host": "blog.test", "swarm.http.path": "/admin"}),
         ),

@@ -24,6 +24,7 @@ from swarm_agent.model.service.extensions import (
     follows_compose,
     links,
     publish_addresses,
+    publish_ipv6,
     publish_nodes,
     task_options,
     wants_plain_engine,
@@ -166,7 +167,7 @@ def is_dirty(service: Service, task: Task, node: Node | None) -> bool:
         wanted = msgspec.structs.replace(wanted, placement=task.spec.placement)
     if wanted != task.spec or (service.registry_auth != task.registry_auth and not _has_image(task)):
         return True
-    for read in (task_options, wants_plain_engine, links, publish_addresses, bound_ports, publish_nodes):
+    for read in (task_options, wants_plain_engine, links, publish_addresses, bound_ports, publish_nodes, publish_ipv6):
         if read(task.service_labels) != read(service.spec.labels):
             return True
     if _routed_differently(service, task):

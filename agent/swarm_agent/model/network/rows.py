@@ -13,7 +13,13 @@ import msgspec
 
 from swarm_agent.model.objects import Network, Task
 from swarm_agent.model.routing.routes import routing
-from swarm_agent.model.service.extensions import follows_compose, links, port_addresses, publish_nodes
+from swarm_agent.model.service.extensions import (
+    answers_over_ipv6,
+    follows_compose,
+    links,
+    port_addresses,
+    publish_nodes,
+)
 from swarm_agent.model.specs import NetworkAttachmentConfig
 
 from .addresses import ip_of, mac_of
@@ -25,6 +31,10 @@ MAX_EXPOSED = 8  # ports in a row; an image may expose a range of thousands
 HTTP_PORT, HTTPS_PORT = 80, 443
 ROUTER_PORTS = (HTTP_PORT, HTTPS_PORT)  # TCP, on all addresses of a router
 
+INGRESS_WITH_IPV6 = "ingress+ipv6"
+"""The mode of a port that also answers over IPv6. A new field would change the signed bytes of every port, and hosts of
+two releases would reject each other's rows."""
+
 PortNumber = Annotated[int, msgspec.Meta(ge=0, le=65535)]  # checked when a row is decoded
 
 
@@ -32,7 +42,7 @@ class PortRow(msgspec.Struct, frozen=True, array_like=True):
     protocol: str  # tcp, udp, sctp
     target: PortNumber
     published: PortNumber  # 0: not published
-    mode: str  # ingress or host
+    mode: str  # ingress, INGRESS_WITH_IPV6 or host
     name: str = ""
     addresses: tuple[str, ...] = ()  # subnets of the host addresses on which the port is open; empty: all
     nodes: tuple[str, ...] = ()  # constraints for the hosts on which the port is open; empty: all
@@ -116,8 +126,9 @@ def row_of_task(task: Task) -> EndpointRow:
     declared, nodes = endpoint.spec if endpoint is not None else None, publish_nodes(task.service_labels)
     ports = [
         PortRow(
-            port.protocol or "tcp", port.target_port, port.published_port, port.publish_mode or "ingress", port.name,
-            port_addresses(task.service_labels, declared, port), nodes,
+            port.protocol or "tcp", port.target_port, port.published_port,
+            INGRESS_WITH_IPV6 if answers_over_ipv6(task.service_labels, declared, port) else "ingress",
+            port.name, port_addresses(task.service_labels, declared, port), nodes,
         )
         for port in (endpoint.ports if endpoint is not None else [])
         if port.publish_mode != "host"

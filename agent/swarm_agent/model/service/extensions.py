@@ -4,7 +4,7 @@
                     when they start (depends_on, start_within), and which names they see (compose, links)
     swarm.job.*     when a job runs (cron, missed, overlap)
     swarm.update.*  how it is updated (place_within, max_down, check)
-    swarm.publish.* where its published ports are open (addresses, ports, nodes)
+    swarm.publish.* where its published ports are open (addresses, ports, nodes, ipv6)
     swarm.rebalance whether it may be moved for balance ("off")
 
 `check` refuses malformed values when a service is declared. Code that acts on a stored service uses the functions at
@@ -16,7 +16,7 @@ from __future__ import annotations
 import dataclasses
 import ipaddress
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Container, Mapping
 from functools import lru_cache
 from typing import Any, TypeVar
 
@@ -24,7 +24,7 @@ from swarm_agent.model import limits
 from swarm_agent.model.base import Object, always
 from swarm_agent.model.specs import EndpointSpec, PortConfig
 from swarm_agent.model.times import SECOND
-from swarm_client.rules import file_owners, job_labels, programs
+from swarm_client.rules import file_owners, ipv6_ports, job_labels, programs
 
 from . import depends_on
 from .cron import NEVER, Schedule
@@ -52,6 +52,7 @@ ANSWER_CHECK = "swarm.update.check"
 PUBLISH_ADDRESSES = "swarm.publish.addresses"
 PUBLISH_PORTS = "swarm.publish.ports"
 PUBLISH_NODES = "swarm.publish.nodes"
+PUBLISH_IPV6 = ipv6_ports.LABEL
 REBALANCE = "swarm.rebalance"
 
 PLACE_WITHIN_DEFAULT = 15 * 60 * SECOND
@@ -64,6 +65,7 @@ BoundPort = tuple[int, int, str]
 """The published port as declared (0: the cluster chooses), the target port and the protocol."""
 
 _BOUND_PORT = re.compile(r"([^:]+):([0-9]{0,5}):([0-9]{1,5})(?:/(tcp|udp|sctp))?")
+_IPV6_PORT = re.compile(r"([0-9]{0,5}):([0-9]{1,5})(?:/(tcp|udp))?")
 _LINK = re.compile(r"([a-z0-9_.-]{1,253})=([a-z0-9_.-]{1,253})")
 _SIZE = re.compile(r"(\d+(?:\.\d+)?)\s*([kmgt]?)(?:i?b)?", re.IGNORECASE)
 _DURATION = re.compile(r"(\d+(?:\.\d+)?)(ns|us|ms|s|m|h|d)")
@@ -216,6 +218,20 @@ def read_bound_ports(text: str) -> Mapping[BoundPort, tuple[str, ...]]:
     return {port: read_addresses(",".join(addresses)) for port, addresses in found.items()}
 
 
+@lru_cache(maxsize=256)
+def read_ipv6_ports(text: str) -> bool | frozenset[BoundPort]:
+    """Parse true, false, or comma-separated ports: [PUBLISHED]:TARGET[/PROTOCOL]."""
+    if text.strip().lower() in (*ipv6_ports.YES, *ipv6_ports.NO):
+        return read_bool(text)
+    found = set()
+    for part in text.split(","):
+        port = _IPV6_PORT.fullmatch(part.strip())
+        if port is None:
+            raise ValueError(f"{part.strip()!r} is not true, false, or a TCP or UDP port such as 8080:80/tcp")
+        found.add((int(port[1] or 0), int(port[2]), port[3] or "tcp"))
+    return frozenset(found)
+
+
 def read_links(text: str) -> tuple[tuple[str, str], ...]:
     """Parse comma-separated ALIAS=NAME into sorted pairs in lower case."""
     found: dict[str, str] = {}
@@ -284,6 +300,7 @@ READERS: dict[str, Callable[[str], Any]] = {
     PUBLISH_ADDRESSES: read_addresses,
     PUBLISH_PORTS: read_bound_ports,
     PUBLISH_NODES: read_nodes,
+    PUBLISH_IPV6: read_ipv6_ports,
     REBALANCE: _one_of("on", "off"),
 }
 
@@ -396,11 +413,28 @@ def bound_port(port: PortConfig) -> BoundPort:
 
 def port_addresses(labels: Mapping[str, str], spec: EndpointSpec | None, port: PortConfig) -> tuple[str, ...]:
     """The subnets on which one port of `spec` is open; empty means all. It may have a number that the cluster chose."""
-    own, key = bound_ports(labels), bound_port(port)
+    own = bound_ports(labels)
+    return own.get(_find_declared_port(own, spec, port)) or publish_addresses(labels)
+
+
+def _find_declared_port(listed: Container[BoundPort], spec: EndpointSpec | None, port: PortConfig) -> BoundPort:
+    """Return the port as a label lists it: without its number, if the cluster chose that."""
+    key = bound_port(port)
     chosen = (0, *key[1:])
-    if chosen in own and key not in map(bound_port, spec.ports if spec is not None else ()):
-        key = chosen
-    return own.get(key) or publish_addresses(labels)
+    is_chosen = chosen in listed and key not in map(bound_port, spec.ports if spec is not None else ())
+    return chosen if is_chosen else key
+
+
+def publish_ipv6(labels: Mapping[str, str]) -> bool | frozenset[BoundPort]:
+    """Return whether the service's published ports answer over IPv6, or which of them do."""
+    return _read(labels, PUBLISH_IPV6, False)
+
+
+def answers_over_ipv6(labels: Mapping[str, str], spec: EndpointSpec | None, port: PortConfig) -> bool:
+    """Return whether an ingress port of `spec` answers over IPv6. One that is limited to some addresses never does."""
+    wanted = publish_ipv6(labels)
+    is_wanted = wanted if isinstance(wanted, bool) else _find_declared_port(wanted, spec, port) in wanted
+    return is_wanted and (port.protocol or "tcp") in ipv6_ports.PROTOCOLS and not port_addresses(labels, spec, port)
 
 
 def publish_nodes(labels: Mapping[str, str]) -> tuple[str, ...]:

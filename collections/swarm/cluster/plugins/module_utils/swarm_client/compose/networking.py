@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from ..resources.routes import HOST_LABEL
+from ..rules import ipv6_ports
 from .nodes import Node
 from .objects import Objects
 from .short_syntax import parse_port_range
@@ -73,6 +74,17 @@ def translate_ports(service: Node, objects: Objects) -> tuple[list[Entry], dict[
             addresses.setdefault(key, set()).add(address)
     label = _make_addresses_label(service, addresses, objects)
     return sorted(ports.values(), key=lambda port: (port["published_port"] or 0, port["target_port"])), label
+
+
+def list_ipv4_ports(service: Node) -> list[str]:
+    """Return the ports that the file publishes only on IPv4 addresses, such as 0.0.0.0."""
+    ipv4: set[str] = set()
+    ipv6: set[str] = set()
+    for item in service["ports"] if service.get("network_mode") not in ("host", "none") else ():
+        for port in _expand_port_range(item):
+            name = ipv6_ports.format_port(port["published_port"], port["target_port"], port["protocol"])
+            (ipv6 if item.get("host_ip") in (None, "::") else ipv4).add(name)
+    return sorted(ipv4 - ipv6)
 
 
 def _expand_port_range(item: Node) -> list[Entry]:

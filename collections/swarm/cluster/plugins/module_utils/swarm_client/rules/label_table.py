@@ -50,6 +50,7 @@ _ROWS = (
     *_make_rows(Place.SERVICE, 5, "swarm.task.pid", "swarm.task.ipc"),
     *_make_rows(Place.SERVICE, 6, "swarm.update.check"),
     *_make_rows(Place.SERVICE, 8, "swarm.task.program", "swarm.task.private_files"),
+    *_make_rows(Place.SERVICE, 8, "swarm.publish.ipv6"),
     *_ROUTE_OPTIONS,
     *map(_name_route, _ROUTE_OPTIONS),
     *_make_rows(Place.SERVICE, 3, "swarm.http.certificate"),

@@ -29,7 +29,7 @@ from ..desired import Desired, Options
 from ..graphs import Needs, add_waits, sort_needs
 from ..state import LEVEL, Image, State, list_mounts
 from ..traffic import guards, public_ports, route_moves
-from . import hosts, last_steps
+from . import hosts, ipv6, last_steps
 from .objects import plan_objects, plan_removals
 from .private_files import apply_file_owners
 from .services import LINKS_LABEL, loses_schedule, plan_service
@@ -99,6 +99,7 @@ def _plan_project(desired: Desired, state: State, options: Options) -> Plan:
         plan_removals(desired, state, names, options, plan)
     _explain_restarts(desired, state, plan)
     plan.notes += public_ports.describe_opened_ports(state, plan)
+    plan.notes += ipv6.describe_ipv4_services(desired, state, plan)
     if state.level < LEVEL and any(step["links"] for step in desired.steps.values()):
         plan.warn(LOW_LEVEL, LINKS_LABEL, "all services see the aliases under links until all hosts are upgraded")
     return plan

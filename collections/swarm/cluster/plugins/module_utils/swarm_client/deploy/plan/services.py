@@ -16,6 +16,7 @@ from ..changes import DeclareService, Repeat
 from ..desired import COMPOSE_LABEL, Desired
 from ..state import BUILDS, LEVEL, Image, State
 from . import reruns
+from .ipv6 import choose_ipv6_label
 from .objects import Names
 from .restarts import NEW_BUILD, Restart, predict_restart, starts_or_stops
 
@@ -30,7 +31,9 @@ def plan_service(
     params, present = _resolve_params(short, given, names, desired, state), labels_of(current or {})
     _add_links(short, params, desired, state)
     repeat = (repeat or find_repeat_reason(service, state)) if service else None
-    if reruns.follows_data(_plan_spec(name, params, current, state.images[short]).wanted):
+    planned = _plan_spec(name, params, current, state.images[short]).wanted
+    params["labels"].update(choose_ipv6_label(short, planned, desired, state))
+    if reruns.follows_data(planned):
         if label := reruns.make_data_label(current, state):
             params["labels"][reruns.DATA_LABEL] = label
         has_new_data = label != present.get(reruns.DATA_LABEL, "") or reruns.gets_other_volume(short, desired, state)

@@ -62,7 +62,7 @@ def test_a_label_file_counts_as_labels(tmp_path):
         ("swarm.https.basic_auth", "did you mean swarm.http.basic_auth"),
         ("SWARM.HTTP.ALLOW", "did you mean swarm.http.allow"),
         ("swarm.volume.scratch", "did you mean swarm.volumes.scratch"),
-        ("swarm.publish.ip", "use one of swarm.publish.addresses"),
+        ("swarm.publish.bind", "use one of swarm.publish.addresses"),
         ("swarm.http.trusted_proxies", "swarm_cluster"),
         ("swarm.http.router", "swarm_node"),
     ],

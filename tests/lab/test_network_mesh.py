@@ -34,8 +34,9 @@ def test_every_host_answers_and_the_task_sees_the_clients_address(bed: Bed, remo
 
 
 def test_hosts_themselves_reach_published_ports(bed: Bed, remote: Container) -> None:
+    """The proxies for IPv6 use the mesh tunnel's address."""
     for host in bed.hosts:
-        for address in ("127.0.0.1", *(other.address for other in bed.hosts)):
+        for address in ("127.0.0.1", "169.254.77.1", *(other.address for other in bed.hosts)):
             assert call(bed, host, address)[0].startswith("c2 "), f"{host.name} to {address}"
             assert call(bed, host, address, 5353, kind="udp")[0].startswith("c2 "), f"{host.name} to {address}, UDP"
 

@@ -11,7 +11,7 @@ from swarm_client.compose.project import Request, load_project
 from swarm_client.compose.translation import translate_project
 from swarm_client.deploy.data.storage import read_fixed_host
 from swarm_client.deploy.desired import Desired, Options
-from swarm_client.deploy.moving import checks
+from swarm_client.deploy.moving import checks, heritage
 from swarm_client.deploy.moving.files import add_files
 from swarm_client.deploy.moving.host import ComposeHost
 from swarm_client.deploy.moving.mounts import plan_data
@@ -382,3 +382,33 @@ def test_without_containers_a_folder_is_trusted_only_if_it_was_imported_for_a_ne
     states = EMPTY, imported, replace(imported, departed={"s_app": {}})
     found = [{volume for *_, volume in checks.list_doubtful_folders(state, plan)} for state in states]
     assert found == [{"s.up", "s_app.1.state"}, {"s_app.1.state"}, {"s.up", "s_app.1.state"}]
+
+
+def test_each_task_with_data_inherits_its_containers_host_name(tmp_path):
+    old = [container(f"{ANONYMOUS}:/d /srv/a:/a /srv/b:/b:ro", number=2), container(f"{SECOND}:/d", number=10)]
+    old += [container("s_data:/d", "named"), container("", "web")]
+    for it in old:
+        it.inspected["Config"]["Hostname"] = f"of-{it.id}"
+    app = {"volumes": ["/d", "/srv/a:/a", "/srv/b:/b:ro"], "scale": 2}
+    plan = Planned(tmp_path, app, *old, beside={"named": {"volumes": ["data:/d"], "hostname": "own"}, "web": {}}).plan
+    names = heritage.list_host_names(project_of(*old), plan)
+    assert [(it["Slot"], it["Hostname"]) for it in names] == [(1, "of-app2"), (2, "of-app10")]
+    assert all("/srv/a" in it["Sources"] and "/srv/b" not in it["Sources"] for it in names)
+    assert "hostname: of-app2" in str(next(heritage.warn_of_new_names(replace(EMPTY, level=7), project_of(*old), plan)))
+    assert not list(heritage.warn_of_new_names(replace(EMPTY, level=8), project_of(*old), plan))
+
+
+def test_a_file_keeps_the_servers_owner_and_mode_also_in_later_deployments(tmp_path):
+    for name in ("key", "conf"):
+        (tmp_path / name).write_text("x")
+    desired = desire(tmp_path, {"volumes": ["./key:/etc/my key:ro", "./conf:/conf:ro"]})
+    old = replace(container(), permissions={"/etc/my key": (999, 998, 0o400), "/conf": (5, 5, 0o644)})
+    state = replace(EMPTY, level=8, images={"app": IMAGE})
+    moving = replace(state, moved_files=heritage.collect_private_files(project_of(old)))
+    moved = make_plan(desired, moving, Options()).services["app"].spec
+    files = [it["File"] for it in moved["TaskTemplate"]["ContainerSpec"]["Configs"]]
+    owners = {it["Name"]: (it["UID"], it["GID"], it["Mode"]) for it in files}
+    assert owners == {"/etc/my key": ("999", "998", 0o400), "/conf": ("0", "0", 0o444)}
+    assert (
+        make_plan(desired, replace(state, departed={"s_app": {"Spec": moved}}), Options()).services["app"].spec == moved
+    )

@@ -16,6 +16,8 @@ from .folders import clean_path, is_inside
 LABEL, NONE = "swarm.task.program", "none"
 BUILDS = "swarm-build/"
 """Begins the name of a project's own image. The rest is the stack's name, which says nothing about the service."""
+NOTES_LEVEL = 8
+"""From this feature level on, all hosts keep host names and unfinished initialisations with the data."""
 SETTING_UP = "setting up its data"
 """The message in the status of a task whose program runs its first initialisation."""
 

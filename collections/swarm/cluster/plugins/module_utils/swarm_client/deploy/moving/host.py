@@ -71,10 +71,9 @@ class ComposeHost:
         """Return the project with what the checks compare. `files` has the targets to read, by service."""
         names = {*images, *(it.inspected["Image"] for it in project.containers)}
         found = query_each(lambda it: self._client.find(f"/images/{it}/json") or {}, names)
-        containers = []
-        for container in project.containers:
-            with_image = replace(container, image=found[container.inspected["Image"]])
-            containers.append(add_files(self._client, project.name, with_image, files.get(container.service, {})))
+        containers = [
+            replace(it, image=found[it.inspected["Image"]]) for it in self.add_files(project, files).containers
+        ]
         joined = {name for it in project.containers for name in it.endpoints}
         local = {it["Name"] for it in self._client.get("/networks") if it["Scope"] == "local"}
         return replace(
@@ -86,6 +85,11 @@ class ComposeHost:
             defaults=self.ask_original("defaults", project.name),
             engine=self._client.get("/info"),
         )
+
+    def add_files(self, project: Project, files: dict[str, dict[str, Files]]) -> Project:
+        """Return the project with its containers' files at these targets, which are by service."""
+        containers = [add_files(self._client, project.name, it, files.get(it.service, {})) for it in project.containers]
+        return replace(project, containers=containers)
 
     def call_original(self, action: str, volume: str, source: str, listing: Json | None = None) -> Json:
         """Make one of the calls in the agent's api/originals.py."""
@@ -99,6 +103,14 @@ class ComposeHost:
             if not is_unknown_call(error):
                 raise
             return {}
+
+    def note_host_names(self, names: list[Json]) -> None:
+        """Let the tasks keep their containers' host names. The plan warns of an agent that is too old for that."""
+        try:
+            self._client.post("/swarm-agent/v1/host-names", names)
+        except ApiError as error:
+            if not is_unknown_call(error):
+                raise
 
     def stop_containers(self, project: Project) -> None:
         """Stop the containers for good, dependents first. The engine knows their signals and grace periods."""

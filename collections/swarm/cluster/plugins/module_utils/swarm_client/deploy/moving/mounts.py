@@ -72,7 +72,7 @@ def _list_blobs(given: Json, desired: Desired) -> Iterator[tuple[str, bytes]]:
 def plan_data(project: Project, desired: Desired, plan: Plan, is_only_host: bool) -> DataPlan:
     """Return the fate of each mount. `plan` creates all services of the stack."""
     mounts = [(container, mount) for container in project.containers for mount in container.mounts]
-    successors = {container.id: _find_successors(container, project, plan) for container in project.containers}
+    successors = {container.id: find_successors(container, project, plan) for container in project.containers}
     mounted = {_read_source(it) for change in plan.services.values() for it in list_mounts(change.spec)}
     data = DataPlan(in_place=mounted & {name_source(mount) for _container, mount in mounts})
     for container, mount in mounts:
@@ -102,13 +102,18 @@ def _read_source(successor: Json) -> str:
     return posixpath.normpath(successor["Source"]) if successor.get("Source") else ""
 
 
-def _find_successors(container: Container, project: Project, plan: Plan) -> dict[str, Json]:
-    """Return the mounts of the task that replaces a container, by target. Compose's numbers may have gaps."""
+def find_slot(container: Container, project: Project) -> int:
+    """Return the slot of the task that replaces a container. Compose's numbers may have gaps."""
+    replicas = project.list_containers(container.service)
+    return sorted(replicas, key=lambda it: it.read_label("container-number").zfill(9)).index(container) + 1
+
+
+def find_successors(container: Container, project: Project, plan: Plan) -> dict[str, Json]:
+    """Return the mounts of the task that replaces a container, by target."""
     if container.service not in plan.services:
         return {}
     spec = plan.services[container.service].spec
-    replicas = [it for it in project.containers if it.service == container.service]
-    slot = sorted(replicas, key=lambda it: it.read_label("container-number").zfill(9)).index(container) + 1
+    slot = find_slot(container, project)
     has_task = slot <= (read(spec, "Mode.Replicated.Replicas") or 1)
     return {
         clean_path(it["Target"]): {**it, "Source": SLOT.sub(str(slot), it.get("Source", ""))}

@@ -23,6 +23,7 @@ from ..desired import Desired, Options
 from ..image.images import collect_images, query_each
 from ..rollout.lock import Lock
 from ..state import State
+from .heritage import list_host_names
 from .host import ComposeHost
 from .mounts import DataPlan
 from .project import Project
@@ -99,6 +100,7 @@ class Move:
         self.host.remove_networks(self.record)
         tell("Handing its data to the stack.")
         query_each(lambda it: self._fill_volume(it, lock), {*self.data.copies, *(self.data.in_place & plan.volumes)})
+        self.host.note_host_names(list_host_names(self.project, plan))
         if restarted := stopped.list_restarted(self._read_stopped_project()):
             raise ClientError(f"another program has started {', '.join(restarted)} during the move")
         lock.confirm()

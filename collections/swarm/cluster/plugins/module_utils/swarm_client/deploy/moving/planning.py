@@ -18,7 +18,7 @@ from ..desired import Desired, Options
 from ..plan.planning import make_plan
 from ..reading import locate_volumes
 from ..state import State, VolumeFiles
-from . import checks
+from . import checks, heritage
 from .host import ComposeHost, NodeClient
 from .mounts import DataPlan, list_sent_files, plan_data
 from .move import Move
@@ -99,6 +99,8 @@ def assume_host(desired: Desired, state: State, project: Project) -> State:
 
 def _plan_rest(move: Move, state: State) -> tuple[State, Plan, Move]:
     state = replace(state, compose_subnets=())  # they were checked while Compose ran
+    project = move.host.add_files(move.project, list_sent_files(move.desired))
+    state = replace(state, moved_files=heritage.collect_private_files(project))
     plan = make_plan(move.desired, state, move.options)
     plan.findings.append(checks.describe_move(move.project))
     plan.notes.append("Compose is stopped and the stack has its data, so nothing is copied again.")
@@ -113,10 +115,12 @@ def _plan_whole(move: Move, state: State) -> tuple[State, Plan, Move]:
     move = replace(move, project=project, data=data)
     state = replace(state, volume_files=state.volume_files | _preview_merges(move))
     state = replace(state, compose_subnets=list_subnets(project, move.record))
+    state = replace(state, moved_files=heritage.collect_private_files(project))
     plan = make_plan(desired, state, move.options)
     plan.findings += checks.check_move(desired, state, plan, project, data, move.record)
     plan.findings += checks.compare_compose_files(project, move.options.origin.files)
     plan.findings += checks.check_room(project, _measure_copies(move))
+    plan.findings += heritage.warn_of_new_names(state, project, plan)
     plan.notes += checks.describe_data(data)
     return state, plan, move
 

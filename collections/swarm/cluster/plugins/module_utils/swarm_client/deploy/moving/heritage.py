@@ -1,0 +1,60 @@
+"""Finds what a task inherits from the Compose container that it replaces, besides the data. No I/O."""
+
+from __future__ import annotations
+
+import posixpath
+import stat
+from collections.abc import Iterator
+
+from ...api.answers import Json
+from ...resources.patch import read
+from ...rules.findings import Finding
+from ...rules.programs import NOTES_LEVEL
+from ..changes import LOW_LEVEL, Plan
+from ..state import FileOwner, State
+from .mounts import find_slot, find_successors
+from .project import Container, Project
+
+
+def collect_private_files(project: Project) -> dict[str, dict[str, FileOwner]]:
+    """Return the owners of the files that not everybody may read on the server, by service and target."""
+    found: dict[str, dict[str, FileOwner]] = {}
+    for container in project.containers:
+        private = {path: owner for path, owner in container.permissions.items() if not owner[2] & stat.S_IROTH}
+        found.setdefault(container.service, {}).update(private)
+    return found
+
+
+def list_host_names(project: Project, plan: Plan) -> list[Json]:
+    """Return the containers' names with their tasks' data, as the agent's api/host_names.py takes them."""
+    return [
+        {
+            "Service": container.service,
+            "Slot": find_slot(container, project)
+            if read(plan.services[container.service].spec, "Mode.Replicated")
+            else 0,
+            "Hostname": container.inspected["Config"]["Hostname"],
+            "Sources": sources,
+        }
+        for container in project.containers
+        if (sources := _list_written(container, project, plan))
+    ]
+
+
+def _list_written(container: Container, project: Project, plan: Plan) -> list[str]:
+    """Return the data of a container's task, unless the task gets its name from elsewhere."""
+    mounts = find_successors(container, project, plan).values()
+    if not mounts or read(container.inspected, "HostConfig.NetworkMode") == "host":
+        return []
+    if read(plan.services[container.service].spec, "TaskTemplate.ContainerSpec.Hostname"):
+        return []
+    writable = (it for it in mounts if it.get("Type") in ("volume", "bind") and not it.get("ReadOnly"))
+    return [posixpath.normpath(it["Source"]) for it in writable if it["Source"] and "{{" not in it["Source"]]
+
+
+def warn_of_new_names(state: State, project: Project, plan: Plan) -> Iterator[Finding]:
+    """Yield a warning for each service that an older agent would give another host name."""
+    for entry in list_host_names(project, plan) if state.level < NOTES_LEVEL else ():
+        fact = f"service {entry['Service']} may get a new host name, and RabbitMQ, for example, would then start empty"
+        remedy = f"Upgrade all hosts first, or write `hostname: {entry['Hostname']}`."
+        yield Finding(LOW_LEVEL, f"{entry['Service']}.hostname", fact, remedy).to_warning()

@@ -25,7 +25,7 @@ from ansible_collections.swarm.lab.plugins.module_utils.releases import BARE, EN
 from ansible_collections.swarm.lab.plugins.module_utils.state import Home, State
 from ansible_collections.swarm.lab.plugins.module_utils.stores import STORES
 
-from tests.support import registry, s3, stand_ins, tiny, used_host
+from tests.support import registry, s3, server_images, stand_ins, tiny, used_host
 
 
 def main(root: Path, argv: Sequence[str]) -> int:
@@ -186,6 +186,13 @@ def example_images(home: Home, _: argparse.Namespace) -> None:
     print(f"host1: {', '.join(stand_ins.load(home, 'host1')) or 'all images are already loaded'}")
 
 
+def load_servers(home: Home, arguments: argparse.Namespace) -> None:
+    """Load the images of real servers on a host with a running engine."""
+    _check(arguments.host, home.load().hosts)
+    server_images.load(home, arguments.host)
+    print(f"{arguments.host}: {', '.join(server_images.RECIPES)}")
+
+
 def used(home: Home, arguments: argparse.Namespace) -> None:
     """Run a Compose project on a host, and write the copy that its owner would deploy from."""
     known = home.load().hosts
@@ -326,6 +333,8 @@ def _parser() -> argparse.ArgumentParser:
     sub.add_argument("host", nargs="*", help="hosts to load (default: all)")
     sub.add_argument("--only", action="append", metavar="IMAGE", help=f"one of {', '.join(tiny.RECIPES)}; repeatable")
     add("example-images", example_images, "load stand-ins for the base images of examples/ on host1")
+    sub = add("server-images", load_servers, "load PostgreSQL, MariaDB, Redis, RabbitMQ and Postfix on a host")
+    sub.add_argument("host")
     add("used", used, "run a Compose project with a database, uploads and a proxy on a host").add_argument("host")
     add("env", shell_settings, 'print shell settings for the cluster; use them with eval "$(tests/lab/lab env)"')
     sub = add("archives", archives, "print the paths of tiny images as archives for `docker load`")

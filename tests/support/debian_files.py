@@ -9,7 +9,7 @@ from pathlib import Path
 
 from ansible_collections.swarm.lab.plugins.module_utils.image import DEBIAN_KEYS
 
-from tests.support.labkit import ROOT
+from tests.support.checked_out import ROOT
 
 CACHE = ROOT / ".cache" / "programs"
 

@@ -23,7 +23,6 @@ from tests.support import programs, stand_ins
 from tests.support.buildx import fetch_buildx
 
 FOLDER = "/root/shop"  # the agent's sandbox hides it
-PLUGINS = "usr/local/lib/docker/cli-plugins"
 
 
 def write_project(folder: Path) -> Path:
@@ -35,20 +34,21 @@ def write_project(folder: Path) -> Path:
 
 
 def install_compose(home: Home, host: str) -> Path:
-    """Install Compose on a host, and return the host's root folder."""
+    """Start the host's engine, and install Compose. Return the host's root folder as this machine sees it."""
+    run(hosts.command_in(home, host, ["systemctl", "enable", "--now", "docker"]), timeout=300)
     root = Path(*hosts.socket_target(home, host, "engine.sock").parts[:4])  # /proc/PID/root
-    (root / PLUGINS).mkdir(parents=True, exist_ok=True)
-    shutil.copy(programs.from_conda_forge("docker-compose", "docker-compose=5.5.1"), root / PLUGINS)
+    plugins = root / "usr/local/lib/docker/cli-plugins"
+    plugins.mkdir(parents=True, exist_ok=True)
+    shutil.copy(programs.from_conda_forge("docker-compose", "docker-compose=5.5.1"), plugins)
+    shutil.copy(fetch_buildx(), plugins)
     return root
 
 
 def start_shop(home: Home, host: str) -> None:
-    """Start the host's engine, install Compose, and run the shop."""
-    run(hosts.command_in(home, host, ["systemctl", "enable", "--now", "docker"]), timeout=300)
-    stand_ins.load(home, host)
+    """Run the shop with Compose."""
     root = install_compose(home, host)
+    stand_ins.load(home, host)
     write_project(root / FOLDER.lstrip("/"))
-    shutil.copy(fetch_buildx(), root / PLUGINS)
     script = f"cd {FOLDER} && docker compose up --wait"
     run(hosts.command_in(home, host, ["sh", "-c", script]), timeout=900)
 

@@ -188,7 +188,7 @@ fuzz: $(VENV)/.made ## coverage-guided fuzzing of the gossip's parsers (FUZZ_SEC
 
 ##@ Generated files and packages
 
-reference: $(VENV)/.made ## regenerate the references of commands, modules, variables, limits, findings, labels, compose keys and supported versions
+reference: $(VENV)/.made ## regenerate the references of commands, modules, variables, limits, findings, labels, compose keys, differences and supported versions
 	$(BIN)/python docs/module_reference.py
 	$(BIN)/python docs/supported_tables.py
 	$(BIN)/python docs/variables.py
@@ -196,6 +196,7 @@ reference: $(VENV)/.made ## regenerate the references of commands, modules, vari
 	$(BIN)/python docs/findings.py
 	$(BIN)/python docs/labels.py
 	$(BIN)/python docs/compose_keys.py
+	$(BIN)/python docs/compose_differences.py
 	$(BIN)/python docs/commands.py
 
 docs: $(VENV)/.made ## the manual as a site with search, in build/site; a broken link or anchor is an error

@@ -96,6 +96,7 @@ nav:
           - reference/swarmctl.md
           - reference/compose-commands.md
           - reference/compose-keys.md
+          - reference/compose-differences.md
           - reference/labels.md
           - reference/agent-settings.md
           - reference/limits.md

@@ -17,7 +17,7 @@ This page lists every key of the Compose Specification, and what [`swarm deploy`
 `swarm_stack` does the same with `mode: compose`. `make reference` generates the page from the parser's table of keys.
 
 If a key is refused, ignored or not needed, the same applies to all keys nested in it. Extension keys, which start with
-`x-`, are free for your own use.
+`x-`, are free for your own use. Another page lists the [differences that programs see](compose-differences.md).
 
 The last column marks the keys that have no effect in a stack file (the format of `docker stack deploy`). Each of these
 keys causes a warning there. By default, `swarm_stack` reads its files as stack files.

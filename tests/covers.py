@@ -90,6 +90,10 @@ ROWS = (
     ("P/modules/* L/resources/* U/blob* P/plugin_utils/community_docker.py", "modules community_docker"),
     ("L/compose/*", "compose_reference beside_compose"),
     (
+        "L/compose/* L/rules/compose_differences.py L/deploy/moving/* A/worker/* tests/support/oracle/*",
+        "compose_oracle",
+    ),
+    (
         "L/deploy/* U/stack* L/*/stack* S/project/deploy.py L/project/* L/public.py",
         "deploy deploy_outcomes kept_folders upgrade_folders",
     ),

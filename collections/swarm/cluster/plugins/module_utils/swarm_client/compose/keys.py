@@ -41,6 +41,11 @@ def _make_group(**keys: Key | Shape) -> Fields:
     return Fields(_make_fields(**keys))
 
 
+def _make_noted_group(text: str, **shapes: Shape) -> Key:
+    """Return a key whose nested keys have the same note."""
+    return Key(_make_group(**{name: Key(shape, text) for name, shape in shapes.items()}), text)
+
+
 def _mark_compose_only(shape: Shape, text: str = "") -> Key:
     """Return a key that only the mode `compose` applies."""
     return Key(shape, text, in_stacks=False)
@@ -66,15 +71,15 @@ def _identify_target(entry: Node) -> Hashable:
     return posixpath.normpath(entry.get("target") or entry.get("source") or "")
 
 
-def _make_references(folder: str) -> Items:
-    entry = Fields(
-        _make_fields(source=TEXT, target=TEXT, uid=TEXT, gid=TEXT, mode=MODE), short.make_key_expander("source")
-    )
+def _make_references(folder: str, owner_note: str = "applies to a `file` too, unlike in Compose") -> Items:
+    owner = {"uid": Key(TEXT, owner_note), "gid": Key(TEXT, owner_note), "mode": Key(MODE, owner_note)}
+    entry = Fields(_make_fields(source=TEXT, target=TEXT, **owner), short.make_key_expander("source"))
     return Items(entry, identity=lambda item: posixpath.join(folder, str(_identify_target(item))))
 
 
-def _make_rollout(*actions: str) -> Fields:
-    return _make_group(
+def _make_rollout(*actions: str) -> Shape:
+    rollout = _make_noted_group(
+        _AS_IN_SWARM,
         parallelism=COUNT,
         delay=DURATION,
         failure_action=_make_choice(*actions),
@@ -82,12 +87,16 @@ def _make_rollout(*actions: str) -> Fields:
         max_failure_ratio=NUMBER,
         order=_make_choice("stop-first", "start-first"),
     )
+    return rollout.shape
 
 
 def _has_other_driver(old: Node, new: Node) -> bool:
     return bool(old["driver"] and new["driver"] and old.get("driver") != new.get("driver"))
 
 
+_AS_IN_SWARM = "works as in Swarm; Compose ignores it"
+_GPU_LABEL = "becomes part of the label `swarm.task.gpus`"
+_SCHEDULED = "see [Compose's jobs](services.md#composes-jobs)"
 _NO_FIXED_ADDRESS = "services have no fixed address; use the service's name"
 _CPU_LIMIT = "services have no such setting; limit CPU usage with `cpus`"
 _OWN_NAMESPACE = "each task has its own namespace; remove the key, or run this container outside the cluster"
@@ -98,8 +107,8 @@ _NO_REGISTRY = "the image is not pushed to a registry"
 _ULIMITS = Names(Fields(_make_fields(soft=INTEGER, hard=INTEGER), short.expand_limits))
 _GPU = _make_group(
     capabilities=Key(TEXTS, "must include `gpu`"),
-    count=TEXT,
-    device_ids=TEXTS,
+    count=Key(TEXT, _GPU_LABEL),
+    device_ids=Key(TEXTS, _GPU_LABEL),
     driver=_mark_needless(TEXT, "the host's engine chooses the driver"),
     options=_mark_ignored(PAIRS, "a service's GPU request has no options"),
 )
@@ -121,7 +130,10 @@ _BUILD = _make_fields(
     no_cache=Key(FLAG, "applies when the image is built; `--build` forces a build"),
     no_cache_filter=TEXT_OR_TEXTS,
     pull=Key(FLAG, "applies when the image is built"),
-    secrets=Key(_make_references("/"), "works with `swarm deploy`; Ansible needs `builder: local`"),
+    secrets=Key(
+        _make_references("/", "has no effect; set it in the Dockerfile's `--mount`"),
+        "works with `swarm deploy`; Ansible needs `builder: local`",
+    ),
     ssh=Key(Names(TEXT, short.expand_pairs), "works with `swarm deploy`; Ansible needs `builder: local`"),
     additional_contexts=Key(
         Names(Scalar(scalars.format_value, is_path=True, may_be_url=True), short.expand_pairs),
@@ -135,37 +147,47 @@ _BUILD = _make_fields(
     entitlements=_mark_refused(TEXTS, "builds get no privileges; build the image yourself and set `image`"),
     privileged=_mark_refused(FLAG, "builds get no privileges; build the image yourself and set `image`"),
 )
-_RESOURCE = _make_group(kind=TEXT, value=TEXT)
+_RESOURCE = _make_noted_group(_AS_IN_SWARM, kind=TEXT, value=TEXT)
+_RESERVATIONS = _make_group(
+    cpus=Key(NUMBER, _AS_IN_SWARM),
+    memory=Key(SIZE, "the scheduler reserves it; Compose makes it a soft limit"),
+    generic_resources=Key(
+        Items(_make_group(discrete_resource_spec=_RESOURCE, named_resource_spec=_RESOURCE)), _AS_IN_SWARM
+    ),
+    devices=Key(Items(_GPU), "becomes the label `swarm.task.gpus`"),
+)
 _DEPLOY = _make_fields(
-    mode=_make_choice("replicated", "global", "replicated-job", "global-job"),
+    mode=Key(_make_choice("replicated", "global", "replicated-job", "global-job"), _AS_IN_SWARM),
     replicas=COUNT,
-    endpoint_mode=_make_choice("vip", "dnsrr"),
+    endpoint_mode=Key(_make_choice("vip", "dnsrr"), _AS_IN_SWARM),
     labels=Key(PAIRS, "labels of the service"),
-    placement=_make_group(constraints=TEXTS, preferences=Items(_make_group(spread=TEXT)), max_replicas_per_node=COUNT),
+    placement=_make_noted_group(
+        _AS_IN_SWARM,
+        constraints=TEXTS,
+        preferences=Items(_make_group(spread=Key(TEXT, _AS_IN_SWARM))),
+        max_replicas_per_node=COUNT,
+    ),
     resources=_make_group(
         limits=_make_group(cpus=NUMBER, memory=SIZE, pids=INTEGER),
-        reservations=_make_group(
-            cpus=NUMBER,
-            memory=SIZE,
-            generic_resources=Items(_make_group(discrete_resource_spec=_RESOURCE, named_resource_spec=_RESOURCE)),
-            devices=Key(Items(_GPU), "becomes the label `swarm.task.gpus`"),
-        ),
+        reservations=Key(_RESERVATIONS, "a task runs only on a host that has them free"),
     ),
     restart_policy=Key(
-        _make_group(condition=TEXT, delay=DURATION, max_attempts=COUNT, window=DURATION),
+        _make_group(
+            condition=TEXT, delay=Key(DURATION, _AS_IN_SWARM), max_attempts=COUNT, window=Key(DURATION, _AS_IN_SWARM)
+        ),
         "takes precedence over `restart`",
     ),
     update_config=Key(
         _make_rollout("pause", "continue", "rollback"), "see [Updates](deploy.md#updates) for the defaults"
     ),
-    rollback_config=_make_rollout("pause", "continue"),
+    rollback_config=Key(_make_rollout("pause", "continue"), _AS_IN_SWARM),
 )
 _PORT = _make_group(
     target=COUNT,
     published=Key(Scalar(short.parse_published_port), "each port of a range is forwarded to the target port"),
     host_ip=Key(Scalar(short.parse_address), "becomes the label `swarm.publish.addresses` or `swarm.publish.ports`"),
     protocol=_make_choice("tcp", "udp", "sctp"),
-    mode=_make_choice("ingress", "host"),
+    mode=Key(_make_choice("ingress", "host"), _AS_IN_SWARM),
     name=TEXT,
     app_protocol=_mark_needless(TEXT, "it is only a hint"),
 )
@@ -181,7 +203,7 @@ _MOUNT = _make_fields(
         recursive=_mark_compose_only(_make_choice("enabled", "disabled", "writable", "readonly")),
         selinux=_mark_ignored(TEXT, "the cluster does not relabel files; on a host with SELinux, use `chcon`"),
     ),
-    volume=_make_group(nocopy=FLAG, subpath=TEXT, labels=_mark_compose_only(PAIRS)),
+    volume=_make_group(nocopy=FLAG, subpath=TEXT, labels=_mark_compose_only(PAIRS, "only a named volume gets them")),
     tmpfs=_make_group(size=SIZE, mode=MODE),
     image=_mark_refused(_make_group(subpath=TEXT), "images cannot be mounted; copy the files with `COPY --from`"),
 )
@@ -241,7 +263,9 @@ SERVICE = Fields(
         cpu_shares=_mark_ignored(COUNT, _CPU_LIMIT),
         cpus=Key(NUMBER, "becomes the CPU limit"),
         cpuset=_mark_ignored(TEXT, _CPU_LIMIT),
-        credential_spec=_make_group(config=TEXT, file=TEXT, registry=TEXT),
+        credential_spec=_make_noted_group(
+            "it is for Windows; a Linux engine refuses the task", config=TEXT, file=TEXT, registry=TEXT
+        ),
         depends_on=_mark_compose_only(
             Names(_DEPENDENCY, short.expand_dependencies), "becomes the label `swarm.task.depends_on`"
         ),
@@ -338,8 +362,8 @@ SERVICE = Fields(
 
 _SCHEDULE = _make_fields(
     cron=Key(TEXT, "becomes the label `swarm.job.cron`"),
-    timezone=TEXT,
-    concurrency=_make_choice("forbid", "queue"),
+    timezone=Key(TEXT, _SCHEDULED),
+    concurrency=Key(_make_choice("forbid", "queue"), _SCHEDULED),
     missed_fires=Key(_make_choice("one", "skip"), "applies to the time in which the cluster has no leader"),
 )
 _SCHEDULES = Items(
@@ -354,7 +378,7 @@ JOB = Fields(
     {
         **SERVICE.keys,
         **dict.fromkeys(_ONLY_OF_SERVICES, _NOT_OF_JOBS),
-        "triggers": Key(_make_group(manual=FLAG, schedule=_SCHEDULES)),
+        "triggers": _make_noted_group(_SCHEDULED, manual=FLAG, schedule=_SCHEDULES),
     },
     strict=True,
 )
@@ -363,7 +387,7 @@ _EXTERNAL = Key(Scalar(short.parse_external, may_be_mapping=True), "must exist i
 _SUBNET = _make_group(
     subnet=TEXT,
     ip_range=TEXT,
-    gateway=TEXT,
+    gateway=Key(TEXT, "is reserved; each host routes through an address of its own"),
     aux_addresses=_mark_ignored(PAIRS, "the cluster allocates all addresses of a subnet; narrow them with `ip_range`"),
 )
 _NETWORK = _make_group(
@@ -389,7 +413,14 @@ _VOLUME = _make_group(
     driver_opts=PAIRS,
     labels=PAIRS,
 )
-_BLOB = _make_fields(name=TEXT, external=_EXTERNAL, file=PATH, environment=TEXT, labels=PAIRS, template_driver=TEXT)
+_BLOB = _make_fields(
+    name=Key(TEXT, "its name in the cluster, before the version"),
+    external=_EXTERNAL,
+    file=PATH,
+    environment=TEXT,
+    labels=Key(PAIRS, _AS_IN_SWARM),
+    template_driver=Key(TEXT, "`golang` works as in Swarm; Compose has no templates"),
+)
 _NO_DRIVER = "the cluster stores secrets itself; set `file` or `environment`"
 _SECRET = _make_group(**_BLOB, driver=_mark_refused(TEXT, _NO_DRIVER), driver_opts=_mark_refused(PAIRS, _NO_DRIVER))
 _INCLUDED_ENV = Items(PATH, identity=Node.to_plain, short=lambda node: [node])  # keeps an empty path, which is refused

@@ -11,6 +11,7 @@ from ..resources.service_values import image_name
 from ..resources.stack_variables import digest_variables
 from . import stored
 from .builds import Build, choose_image_name, include_base_digests, translate_build
+from .differences import list_differences
 from .folder_kinds import Recall, recall_nothing
 from .folder_ranges import find_folder_ranges
 from .former_name import find_former_values
@@ -217,4 +218,6 @@ def _make_steps(project: Project, found: dict[str, Any], after: Needs, built: di
             steps[short]["blank_env_files"] = blanks
         if replaced := project.replaced_env_files.get(name):
             steps[short]["replaced_env_files"] = replaced
+        if differences := list_differences(service):
+            steps[short]["differences"] = differences
     return steps

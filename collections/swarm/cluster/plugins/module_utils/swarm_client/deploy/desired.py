@@ -56,6 +56,7 @@ class Step(TypedDict):
     local: list[str]  # what it shares only with tasks on its host: paths, volumes and the host's network
     base_image: NotRequired[str]  # on which its build stands
     never_pulls: NotRequired[bool]  # its image's name means a manager's image, whatever a registry has
+    differences: NotRequired[list[str]]  # the rows of rules/compose_differences.py that its keys reveal
     restarts_with: NotRequired[list[str]]  # its dependencies with `restart: true`
     failure_action: NotRequired[str]  # only if the file states it
     addressed_ports: NotRequired[list[int]]  # the targets of the ports whose address the file names

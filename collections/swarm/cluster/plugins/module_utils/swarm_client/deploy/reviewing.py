@@ -28,6 +28,7 @@ from .checks import (
     ownership,
     previews,
     subnets,
+    unlike_compose,
     uploads,
     variables,
 )
@@ -110,6 +111,7 @@ def _run_checks(review: Review) -> Iterator[Finding]:
     yield from uploads.check_deployment(desired, state, options.origin)
     read_kept = partial(history.read_deployed_services, review.client)
     yield from machine.check_machine(desired, state, plan, options.origin, read_kept)
+    yield from unlike_compose.note_differences(desired, plan)
 
 
 def _run_cluster_checks(review: Review) -> Iterator[Finding]:

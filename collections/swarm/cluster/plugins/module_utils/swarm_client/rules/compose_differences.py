@@ -1,0 +1,214 @@
+"""The table of all that a program can observe to be different in the cluster than under Compose.
+
+tests/lab/test_compose_oracle.py runs one project under both. It fails for a difference without a row, and for a row
+without a difference. docs/reference/compose-differences.md and the plan's notes derive from the table.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+
+@dataclass(frozen=True)
+class Difference:
+    """The texts are Markdown for the manual. `note` is for the plan of new `{services}` whose files reveal the row."""
+
+    subject: str
+    compose: str
+    cluster: str
+    advice: str
+    note: str = ""
+
+
+_LIFE = {
+    "new-container": Difference(
+        "Files outside of mounts",
+        "stay through a crash, a restart and a reboot",
+        "are lost, because each task is a new container",
+        "A task can start on any host. Put what must stay, such as generated keys, into a volume.",
+    ),
+    "host-name": Difference(
+        "Host name of a service without data",
+        "stays until the container is recreated",
+        "is new for each task",
+        "An update runs two tasks side by side. Set `hostname` for a fixed name.",
+    ),
+    "kept-host-name": Difference(
+        "Host name of a service with data",
+        "is the container's id",
+        "stays with the data, and is no container's id",
+        "Programs such as RabbitMQ file their data under it.",
+    ),
+    "no-restart": Difference(
+        "A service without `restart`",
+        "stays down after it ends, and after a reboot",
+        "runs again",
+        'Write `restart: "no"` if it should run once. The plan names such a service, unless it looks like a server.',
+    ),
+    "restart-delay": Difference(
+        "Restart after a crash",
+        "at once, and later with growing pauses",
+        "after 5 s",
+        "Set `deploy.restart_policy.delay`.",
+    ),
+    "unhealthy": Difference(
+        "A failing health check",
+        "marks the container, which keeps running",
+        "stops the task, and starts a new one",
+        "Let the check test only its own program. Raise `retries` if that can be busy for long.",
+        "Unlike Compose, the cluster replaces a task whose health check keeps failing: {services}.",
+    ),
+    "early-check": Difference(
+        "The first health check",
+        "comes after `interval`",
+        "comes after a second, except in a first start on empty data",
+        "Updates and restarts end sooner. Set `start_interval` for another pace.",
+    ),
+    "start-order": Difference(
+        "`depends_on` after a crash, a restart or a reboot",
+        "does not wait for a healthy dependency",
+        "waits, as in the first start",
+        "See [Start order](services.md#start-order).",
+    ),
+    "job-restart": Difference(
+        "A completed service in a restart of the project",
+        "runs again",
+        "does not run",
+        "It may be a migration. Name it: `swarm restart migrate`.",
+    ),
+    "drain": Difference(
+        "New connections after the stop signal",
+        "still reach the container",
+        "go to other tasks, or are refused; open ones stay",
+        "An update thus loses no request.",
+    ),
+}
+_NETWORK = {
+    "virtual-address": Difference(
+        "A service's name",
+        "gives the addresses of its containers",
+        "gives one virtual address; inside the service, that of the task itself",
+        "The address outlives the tasks. `tasks.NAME` gives all of theirs.",
+    ),
+    "peer-address": Difference(
+        "The address of a client in the project",
+        "is that of its container, and has a reverse name",
+        "is that of its host on the network, and has no name",
+        "Trust the subnet, not a service's name. With `deploy.endpoint_mode: dnsrr`, a server sees its clients' own.",
+    ),
+    "container-names": Difference(
+        "Generated names, such as `shop-db-1`",
+        "resolve, and are the reverse names",
+        "do not exist; the reverse name is the task's",
+        "Use the service's name, or add the old name to `aliases`.",
+    ),
+    "container-name": Difference(
+        "`container_name`",
+        "names the container, for `docker restart` and `docker kill`",
+        "is only a DNS alias",
+        "Let scripts and hooks call `swarm restart` or `swarm exec`.",
+        "container_name is only a DNS alias, so `docker restart` and `docker kill` do not reach {services}. "
+        "Let scripts call `swarm restart` or `swarm exec`.",
+    ),
+    "domain-name": Difference("`domainname`", "is set", "is ignored with a warning", "Put it into `hostname`."),
+    "subnet": Difference(
+        "A network without `ipam`",
+        "gets a /16 of 172.16.0.0/12",
+        "gets a /24 of the cluster's pool, by default in 10.0.0.0/8",
+        "Each host's engine uses the former for itself. The plan names settings that trust only Compose's range.",
+    ),
+    "moved-subnet": Difference(
+        "A network with a `subnet`, in a move",
+        "has that subnet",
+        "needs another one; the plan refuses the same",
+        "Compose's network still has it on the host. Change it in your copy of the project.",
+    ),
+    "gateway": Difference(
+        "A network's `gateway`",
+        "is the default route",
+        "is reserved; the default route is the host's own address on the network",
+        "Each host routes for its own tasks.",
+    ),
+    "mtu": Difference("MTU", "1500", "50 less than the host's; 110 less with encryption", "VXLAN needs the room."),
+    "ingress": Difference(
+        "Interfaces of a service with `ports`",
+        "one for each network",
+        "one more, for the network `ingress`",
+        "Published ports arrive there, so listen on `0.0.0.0`.",
+    ),
+    "resolver": Difference(
+        "`/etc/resolv.conf` with `dns`",
+        "names 127.0.0.11",
+        "names the host's address on the network",
+        "The agent forwards to your servers. Read the address from the file, for example for nginx's `resolver`.",
+    ),
+    "ipv6-only": Difference(
+        "A port on `[::]`",
+        "answers only over IPv6",
+        "answers over IPv4 too",
+        "The routing mesh carries IPv4. Block the port in your provider's firewall.",
+        "Unlike in Compose, a port on [::] also answers over IPv4: {services}.",
+    ),
+    "ipv6-client": Difference(
+        "The address of a client over IPv6",
+        "is the network's gateway",
+        "is 169.254.77.1, or a host's address",
+        "Both use a proxy on the host. Do not trust that address.",
+    ),
+}
+_FILES = {
+    "sent-file": Difference(
+        "A mounted file, secret or config",
+        "is the server's file, or a file in the container",
+        "is a read-only copy in memory; if all may read it, it has mode 0444",
+        "Tasks run on hosts that lack the project. Deploy again after a change.",
+    ),
+    "sent-folder": Difference(
+        "A small read-only folder",
+        "is a read-only mount",
+        "is a tmpfs with a read-only mount for each file; root can add files",
+        "Its files travel as configs. See [Files and data](deploy-data.md#files-and-data).",
+    ),
+    "data-folder": Difference(
+        "A writable folder of the project",
+        "is the server's folder",
+        "is a volume",
+        "See [folders of a project](project-folders.md).",
+    ),
+    "stated-owner": Difference(
+        "`uid`, `gid` and `mode` of a secret or config",
+        "are ignored for a `file`; otherwise the service's `user` wins",
+        "apply",
+        "If you set a private `mode`, set `uid` too.",
+        "Unlike Compose, the cluster applies the mode of a secret or config, so without uid only root can read it: "
+        "{services}.",
+    ),
+}
+_SETTINGS = {
+    "template": Difference(
+        "`{{.Task.Slot}}` and the like in a variable",
+        "stay as written",
+        "are expanded",
+        "They are Swarm's templates. Other braces stay.",
+    ),
+    "labels": Difference(
+        "The labels `com.docker.compose.*`",
+        "are on each container",
+        "are missing",
+        "Compose would take tasks for its own. Let tools read `com.docker.swarm.service.name`.",
+    ),
+    "log-limit": Difference(
+        "A log without `logging`",
+        "grows without a limit",
+        "is rotated",
+        "A full disk stops all services. See [disks](disks.md).",
+    ),
+}
+
+SECTIONS = {
+    "Starts and stops": _LIFE,
+    "Names and networks": _NETWORK,
+    "Files": _FILES,
+    "Variables, labels and logs": _SETTINGS,
+}
+DIFFERENCES = {name: row for rows in SECTIONS.values() for name, row in rows.items()}

@@ -78,7 +78,7 @@ DATA = """
 x-base: &base {image: "127.0.0.1:1/tiny:1", restart: always}
 services:
   mail: {<<: *base, container_name: mail, volumes: ["./mails:/mails"], stop_signal: SIGTERM, stop_grace_period: 1s}
-  git: {<<: *base, container_name: git, volumes: ["repos:/repos"]}
+  git: {<<: *base, container_name: git, volumes: ["repos:/repos"], environment: {TRUSTED: 172.16.0.0/12}}
   import: {<<: *base, restart: "no", command: "sh -c 'echo once >> /repos/rows'", volumes: ["repos:/repos"]}
 volumes: {repos: }
 """
@@ -149,9 +149,11 @@ def test_compose_cannot_start_on_outdated_data_until_the_volumes_are_released(op
     server = open_project("post")
     server.run_under_compose(root, DATA)
     server.compose("wait import", check=False)
-    assert server.list_stops() == {"move-setting:import.state"}
+    deleted = server.write("mails/deleted", "old")
+    assert server.list_stops() == {"move-setting:import.state", "move-file:mail:/mails", "subnet:git.TRUSTED"}
+    deleted.unlink()
     server.write("compose.override.yaml", "services: {import: {scale: 0}}")
-    assert "mail was killed" in server.type("swarm deploy --allow move:post 2>&1")
+    assert "mail was killed" in server.type("swarm deploy --allow move:post --allow subnet:git.TRUSTED 2>&1")
     assert server.inside("git", "cat /repos/rows") == ["once"]
     eventually(lambda: {"git", "mail"} <= set(server.list_reserved()))
     told = server.type("swarm down --yes")

@@ -188,7 +188,7 @@ def test_the_move_stops_at_the_range_that_postfix_trusts(office):
     before = [office.find_container(server) for server in SERVERS]
     refusal = office.type("swarm deploy --allow move:office", code=1)
     assert re.search(r"--allow subnet:\S*postfix", refusal)
-    assert "POSTFIX_mynetworks" in refusal and DOCKERS_RANGE in refusal
+    assert "POSTFIX_mynetworks" in refusal and CLUSTERS_RANGE in refusal
     assert [office.find_container(server) for server in SERVERS] == before
 
 

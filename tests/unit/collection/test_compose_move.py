@@ -398,6 +398,14 @@ def test_each_task_with_data_inherits_its_containers_host_name(tmp_path):
     assert not list(heritage.warn_of_new_names(replace(EMPTY, level=8), project_of(*old), plan))
 
 
+@pytest.mark.parametrize(("deploy", "slot"), [({}, 1), ({"replicas": 1}, 1), ({"mode": "global"}, 0)])
+def test_an_inherited_host_name_is_for_the_slot_of_the_task(tmp_path, deploy, slot):
+    old = container("/srv/a:/a")
+    old.inspected["Config"]["Hostname"] = "of-compose"
+    plan = Planned(tmp_path, {"volumes": ["/srv/a:/a"], "deploy": deploy}, old).plan
+    assert [it["Slot"] for it in heritage.list_host_names(project_of(old), plan)] == [slot]
+
+
 def test_a_file_keeps_the_servers_owner_and_mode_also_in_later_deployments(tmp_path):
     for name in ("key", "conf"):
         (tmp_path / name).write_text("x")

@@ -8,6 +8,7 @@ from collections.abc import Iterator
 
 from ...api.answers import Json
 from ...resources.patch import read
+from ...resources.service_values import mode_of
 from ...rules.findings import Finding
 from ...rules.programs import NOTES_LEVEL
 from ..changes import LOW_LEVEL, Plan
@@ -31,7 +32,7 @@ def list_host_names(project: Project, plan: Plan) -> list[Json]:
         {
             "Service": container.service,
             "Slot": find_slot(container, project)
-            if read(plan.services[container.service].spec, "Mode.Replicated")
+            if mode_of(plan.services[container.service].spec) == "replicated"
             else 0,
             "Hostname": container.inspected["Config"]["Hostname"],
             "Sources": sources,

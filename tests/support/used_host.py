@@ -23,6 +23,7 @@ from tests.support import programs, stand_ins
 from tests.support.buildx import fetch_buildx
 
 FOLDER = "/root/shop"  # the agent's sandbox hides it
+PLUGINS = "usr/local/lib/docker/cli-plugins"
 
 
 def write_project(folder: Path) -> Path:
@@ -37,7 +38,7 @@ def install_compose(home: Home, host: str) -> Path:
     """Start the host's engine, and install Compose. Return the host's root folder as this machine sees it."""
     run(hosts.command_in(home, host, ["systemctl", "enable", "--now", "docker"]), timeout=300)
     root = Path(*hosts.socket_target(home, host, "engine.sock").parts[:4])  # /proc/PID/root
-    plugins = root / "usr/local/lib/docker/cli-plugins"
+    plugins = root / PLUGINS
     plugins.mkdir(parents=True, exist_ok=True)
     shutil.copy(programs.from_conda_forge("docker-compose", "docker-compose=5.5.1"), plugins)
     shutil.copy(fetch_buildx(), plugins)

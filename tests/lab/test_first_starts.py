@@ -194,6 +194,12 @@ def test_no_early_health_check_takes_the_cookie_of_a_fresh_rabbitmq(project):
     assert project.inside("rabbitmq", "stat -c %U /var/lib/rabbitmq/.erlang.cookie") == ["rabbitmq"]
 
 
+def test_rabbitmq_is_ready_when_its_clients_port_is_open_although_its_check_passes_earlier(project):
+    project.declare(rabbitmq={"image": "rabbitmq:3.10", "healthcheck": {"test": "true", "interval": "1s"}})
+    project.type("swarm deploy")
+    assert ":5672 " in project.inside("rabbitmq", "busybox netstat -ltn")[0]
+
+
 def test_each_command_that_has_a_task_killed_says_so(project):
     deaf = IDLE | {"init": False, "stop_grace_period": "1s"}  # process 1 ignores a signal that it does not handle
     project.declare(deaf=deaf, polite=IDLE)

@@ -19,7 +19,7 @@ from .data_notes import keeps_notes
 from .first_start import find_program
 from .observe import ContainerView, HealthState, default_gateway, endpoint_row
 from .routed_ports import closed_port, open_choice
-from .sockets import LISTEN_TIMEOUT, ROUTED_TIMEOUT, SERVE_TIMEOUT, snapshot, until_listening
+from .sockets import LAST_START, LISTEN_TIMEOUT, ROUTED_TIMEOUT, SERVE_TIMEOUT, snapshot, until_listening
 from .stopping import ALL_PORTS, stop_container
 from .tracked_task import TrackedTask
 
@@ -85,18 +85,25 @@ async def _fail_task(tracked: TrackedTask, view: ContainerView, fault: str) -> N
 
 async def _await_port_behind_check(tracked: TrackedTask, view: ContainerView, row: EndpointRow) -> None:
     """A health check may pass before the server listens. Compose hides that by probing later, so a server gets the
-    time until Compose's first probe. A task with a command of its own may be a worker, which opens no port."""
-    left = tracked.started_at + tracked.first_probe / times.SECOND - time.monotonic()
-    if view.health is HealthState.NONE or left <= 0 or not keeps_notes(tracked.task):
+    time until Compose's first probe, and a well-known one more. A task with a command of its own may be a worker,
+    which opens no port."""
+    if view.health is HealthState.NONE or not keeps_notes(tracked.task):
         return
+
+    async def await_any(ports: Collection[int], seconds: float) -> None:
+        if ports and seconds > 0:
+            await tracked.interruptible(until_listening(view.pid, ports, seconds), still=lambda: tracked.view == view)
+
     spec, program = tracked.task.spec.container, find_program(tracked.task)
+    is_server = bool(view.exposed) and not (spec.command or spec.args)
     wanted: Collection[int] = {port.target for port in row.ports if port.protocol == "tcp"}
     if program is not None and program.ports and program.ports[0] in view.exposed:
+        if is_server:  # its settings may choose another port
+            await await_any(set(ALL_PORTS).difference(program.peer_ports), LAST_START)
         wanted = {program.ports[0]} if program.ports[0] in wanted or not wanted else wanted
-    elif not wanted and view.exposed and not (spec.command or spec.args):
+    elif not wanted and is_server:
         wanted = ALL_PORTS
-    if wanted:
-        await tracked.interruptible(until_listening(view.pid, wanted, left), still=lambda: tracked.view == view)
+    await await_any(wanted, tracked.started_at + tracked.first_probe / times.SECOND - time.monotonic())
 
 
 async def _until_listening(tracked: TrackedTask, view: ContainerView, row: EndpointRow) -> str:

@@ -28,7 +28,6 @@ log = logging.getLogger(__name__)
 
 POLL = 0.2  # seconds between two looks at an initialisation
 FIRST_SERVER = 5.0  # seconds after which a container that has run no server counts as a client of the database
-LAST_START = 60.0  # seconds for the real server to listen, and to pass a health check that has failed meanwhile
 _INITS = ("docker-init", "tini", "dumb-init")
 
 
@@ -150,7 +149,7 @@ async def _until_initialised(tracked: TrackedTask, pid: int, setup: Setup) -> bo
 
 
 async def _until_serving(tracked: TrackedTask, pid: int) -> None:
-    deadline = time.monotonic() + LAST_START
+    deadline = time.monotonic() + sockets.LAST_START
     while time.monotonic() < deadline:
         found = await sockets.snapshot(pid)
         is_unhealthy = tracked.view is not None and tracked.view.health is HealthState.UNHEALTHY

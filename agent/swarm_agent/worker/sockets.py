@@ -33,6 +33,8 @@ ROUTED_TIMEOUT = 30.0
 """The same for the port to which routers connect. Web applications often need longer."""
 SERVE_TIMEOUT = 0.5
 """The same for a task that is reached only through its VIP and whose image exposes ports."""
+LAST_START = 60.0
+"""The same for a well-known server whose initialisation has ended, or whose health check has passed."""
 QUIET = 0.25
 """Seconds without data after which a connection counts as idle, if the server sent last. Shorter than any keep-alive,
 longer than the pause between the parts of a response."""

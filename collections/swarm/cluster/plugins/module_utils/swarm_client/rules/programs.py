@@ -27,6 +27,7 @@ class Program:
     """`words` are those of its images' names. The first is its value for the label, and the first of its TCP `ports`
     is the one for its clients. `folders` hold its data, unless the variable `folder_variable` names another.
 
+    `peer_ports` serve only the program's own cluster, and open long before the others.
     `servers` are the names of its process, for an image that initialises only an empty data folder."""
 
     title: str
@@ -35,6 +36,7 @@ class Program:
     folders: tuple[str, ...] = ()
     folder_variable: str = ""
     servers: tuple[str, ...] = ()
+    peer_ports: tuple[int, ...] = ()
     is_database: bool = True  # a new version may convert the data, which the old version may then damage
 
 
@@ -79,7 +81,7 @@ PROGRAMS = (
     Program("MinIO", ("minio",)),
     Program("Neo4j", ("neo4j",), (7687,), ("/var/lib/neo4j",)),
     Program("Qdrant", ("qdrant",), (6333,), ("/qdrant/storage",)),
-    Program("RabbitMQ", ("rabbitmq",), (5672, 15672), ("/var/lib/rabbitmq",)),
+    Program("RabbitMQ", ("rabbitmq",), (5672, 15672), ("/var/lib/rabbitmq",), peer_ports=(4369, 25672)),
     Program("Redis", ("redis", "valkey"), (6379,), ("/var/lib/redis", "/bitnami/redis")),
     Program("SQL Server", ("mssql",), (1433,), ("/var/opt/mssql",)),
     Program("Oracle", ("oracle",), (1521,), ("/opt/oracle/oradata",)),

@@ -9,7 +9,7 @@ from ...api.client import Client
 from ...api.errors import ClientError
 from ...resources.ends import read_causes
 from ...resources.patch import read
-from ..progress import is_rolled_back
+from ..progress import is_rolled_back, is_setting_up
 from ..traffic.public_ports import list_port_addresses
 
 LOG_LINES = 20
@@ -89,7 +89,7 @@ def describe_failure(client: Client, service: Json, earlier: frozenset[str], che
     if "memory" in (read(status, "End.Cause") or ""):  # neither the error nor the log shows that
         stack = (read(service, "Spec.Labels") or {}).get("com.docker.stack.namespace", "")
         lines += [f"it {cause}"] if (cause := read_causes(client, stack).get(task["ID"])) else []
-    lines += _describe_health_check(client, container)
+    lines += [] if is_setting_up(task) else _describe_health_check(client, container)
     log = _read_log(client, task)
     return [*lines, *(["its last log lines:"] if log else []), *(f"  {line}" for line in log)]
 

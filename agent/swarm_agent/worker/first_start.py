@@ -10,6 +10,7 @@ from __future__ import annotations
 import posixpath
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Any
 
 from swarm_agent.model.objects import Task
@@ -60,13 +61,23 @@ def plan_setup(task: Task, image: Mapping[str, Any], places: Sequence[DataPlace]
 
 def describe_half_setup(task: Task, places: Sequence[DataPlace], hostname: str) -> str:
     """Say that the data is incomplete, and how to go on."""
-    deletions = [
-        f"empty {place.source} on {hostname}" if place.source.startswith("/") else f"`swarm volume rm {place.source}`"
-        for place in places
-    ]
+    deletions = [_advise_deletion(task, place, hostname) for place in places]
     return (
         f"the first start has not finished initialising {', '.join(place.source for place in places)}, and a second "
         f"start would skip the rest. To start afresh: fix the cause, `swarm down {name_service(task)}` if the service "
         f"still exists, {', '.join(deletions)}, and deploy again. To use the data as it is, deploy once with the label "
         f"{programs.LABEL}={programs.NONE}"
     )
+
+
+def _advise_deletion(task: Task, place: DataPlace, hostname: str) -> str:
+    """Name only the program's own folder, because the rest of a volume or host path may be another service's."""
+    program = find_program(task)
+    variables = dict(entry.partition("=")[::2] for entry in task.spec.container.env)
+    chosen = clean_path(variables.get(program.folder_variable, "/")) if program else "/"
+    below = posixpath.relpath(chosen, place.target) if is_inside(chosen, place.target) else "."
+    if place.source.startswith("/"):
+        return f"empty {Path(place.source, below)} on {hostname}"
+    if place.folder is not None and place.folder / below != place.root:
+        return f"empty {place.folder / below} on {hostname}"
+    return f"`swarm volume rm {place.source}`"

@@ -2,6 +2,7 @@
 
 import os
 from dataclasses import replace
+from pathlib import Path
 
 import pytest
 
@@ -9,7 +10,7 @@ from swarm_agent.model.objects import Network, NetworkAttachment, Task, Version
 from swarm_agent.model.specs import ContainerSpec, Mount, TaskSpec
 from swarm_agent.volumes import programs
 from swarm_agent.worker.data_notes import MOST_ATTRIBUTES, DataNotes, DataPlace, Note, name_note
-from swarm_agent.worker.first_start import plan_setup
+from swarm_agent.worker.first_start import describe_half_setup, plan_setup
 from swarm_agent.worker.host_names import choose_name
 
 as_root = pytest.mark.skipif(os.geteuid() != 0, reason="the attributes need root")
@@ -106,3 +107,17 @@ def test_only_regular_files_count_as_data(tmp_path):
 def test_only_a_servers_data_folder_is_initialised(container, image, expected):
     setup = plan_setup(task_of(**container), image, [BACKUPS, DATA])
     assert (setup and (setup.places, setup.is_certain)) == expected
+
+
+@pytest.mark.parametrize(
+    ("place", "variables", "advice"),
+    [
+        (DataPlace("data", "/pg", Path("/v"), Path("/v")), ["PGDATA=/pg/"], "`swarm volume rm data`"),
+        (DataPlace("data", "/pg", Path("/v"), Path("/v/db")), [], "empty /v/db on one"),
+        (DataPlace("data", "/pg", Path("/v"), Path("/v")), ["PGDATA=/pg/17"], "empty /v/17 on one"),
+        (DataPlace("/srv", "/pg"), ["PGDATA=/pg/17"], "empty /srv/17 on one"),
+        (DataPlace("/srv/db", "/pg"), [], "empty /srv/db on one"),
+    ],
+)
+def test_the_advice_deletes_only_the_folder_of_the_database(place, variables, advice):
+    assert f"exists, {advice}, and deploy" in describe_half_setup(task_of(env=variables), [place], "one")

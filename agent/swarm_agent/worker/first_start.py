@@ -64,8 +64,9 @@ def describe_half_setup(task: Task, places: Sequence[DataPlace], hostname: str) 
     deletions = [_advise_deletion(task, place, hostname) for place in places]
     return (
         f"the first start has not finished initialising {', '.join(place.source for place in places)}, and a second "
-        f"start would skip the rest. To start afresh: fix the cause, `swarm down {name_service(task)}` if the service "
-        f"still exists, {', '.join(deletions)}, and deploy again. To use the data as it is, deploy once with the label "
+        f"start would skip the rest; see `swarm logs {name_service(task)}`. To start afresh: fix the cause, "
+        f"`swarm down {name_service(task)}` if the service still exists, "
+        f"{', '.join(deletions)}, and deploy again. To use the data as it is, deploy once with the label "
         f"{programs.LABEL}={programs.NONE}"
     )
 

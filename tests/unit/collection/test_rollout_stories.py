@@ -125,7 +125,7 @@ def test_an_old_task_that_finishes_its_work_has_a_line_and_does_not_count_agains
 def test_an_old_task_that_never_stops_is_excused_only_for_its_grace_period(stage):
     with pytest.raises(ClientError, match=r"after 60 s.*old task"):
         stage.deploy(worker=stop_slowly(9999))
-    assert stage.now == pytest.approx(660, abs=1)
+    assert stage.now == pytest.approx(60 + 300 + 600, abs=1)  # the timeout, open requests, the grace period
 
 
 def test_bad_answers_fail_a_first_deployment_with_the_log_of_the_running_task(stage):

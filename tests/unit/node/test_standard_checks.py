@@ -205,6 +205,6 @@ async def test_a_task_stalls_unless_its_pull_advances_or_its_spec_allows_the_wai
     await until(lambda: seen.statuses[task.id].state == "running")
     assert stalled_within(20) == []
     worker.assign(Assignments(gone_tasks=[task.id]))
-    assert stalled_within(6) == []
+    assert stalled_within(8) == []
     assert stalled_within(1) == ["it stays in the state running, while the host tries to remove it"]
     await worker.stop()

@@ -83,8 +83,9 @@ def describe_failure(client: Client, service: Json, earlier: frozenset[str], che
     ]
     if not (container := read(status, "ContainerStatus.ContainerID")):
         # Its host may refuse it because of what its predecessor has left, such as half a database.
+        is_refused = status["State"] == "rejected"
         crashed = [it for it in tasks if it["Status"]["State"] == "failed" and it["Spec"] == task["Spec"]]
-        log = _read_log(client, max(crashed, key=lambda it: it["CreatedAt"])) if crashed else []
+        log = _read_log(client, max(crashed, key=lambda it: it["CreatedAt"])) if crashed and is_refused else []
         return [*lines, *(["the last log lines of the task before it:"] if log else []), *(f"  {it}" for it in log)]
     if "memory" in (read(status, "End.Cause") or ""):  # neither the error nor the log shows that
         stack = (read(service, "Spec.Labels") or {}).get("com.docker.stack.namespace", "")

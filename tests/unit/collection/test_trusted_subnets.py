@@ -41,6 +41,7 @@ def check(folder, app, subnet=None, is_deployed=False, **facts):
             '--trusted=172.18.0.5/16 ["172.19.0.0\\/16"] http://172.20.0.1:80/.',
             "172.18.0.0/16 172.19.0.0/16 172.20.0.1/32",
         ),
+        ("CREATE USER app@'172.%'; 172 172/8 172.", "172.0.0.0/8"),
         ("# 172.18.0.1\n ; 172.18.0.2\r\n// 172.18.0.3\nallow 10.0.0.1; # 172.18.0.4", "10.0.0.1/32"),
         ("v172.18.0.1 1.172.18.0.1 172.18.0.1.nip.io 172.18.0.300 172.18 172.18.0.0/33", ""),
     ],
@@ -112,3 +113,8 @@ def test_a_changed_file_of_a_merged_folder_is_named_again(tmp_path):
     (tmp_path / "etc/main.cf").write_text("172.16.0.0/12")
     files = {"s.etc": VolumeFiles(changed=["main.cf"])}
     assert len(check(tmp_path, {"volumes": ["./etc:/config"]}, is_deployed=True, volume_files=files)) == 1
+
+
+def test_a_label_for_a_proxy_is_named(tmp_path):
+    labels = {"traefik.http.middlewares.a.ipallowlist.sourcerange": "172.16.0.0/12"}
+    assert [it.subject for it in check(tmp_path, {"labels": labels})] == [f"app.{name}" for name in labels]

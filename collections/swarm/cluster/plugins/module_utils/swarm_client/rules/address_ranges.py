@@ -8,7 +8,7 @@ import re
 from ipaddress import IPv4Network
 
 _RANGE = re.compile(
-    r"""(?<![\w.])(?P<octets>\d{1,3}(?:\.\d{1,3}){1,3})
+    r"""(?<![\w.])(?P<octets>\d{1,3}(?:\.\d{1,3}){0,3})
     (?: [/ \t]+(?P<mask>255(?:\.\d{1,3}){3}) | \\?/(?P<bits>\d{1,2}) | (?P<wildcard>\.[%*]) )?
     (?!\w|\.\w)""",
     re.VERBOSE | re.ASCII,
@@ -29,8 +29,8 @@ def find_ranges(text: str) -> list[str]:
     for line in text.splitlines():
         for match in _RANGE.finditer(_COMMENT.sub("", line)):
             octets = match["octets"].split(".")
-            if len(octets) == 4 or match["bits"] or match["wildcard"]:
-                address = ".".join([*octets, "0", "0"][:4])
+            if len(octets) == 4 or match["wildcard"] or (match["bits"] and len(octets) > 1):
+                address = ".".join([*octets, "0", "0", "0"][:4])
                 with contextlib.suppress(ValueError):  # it only looks like one
                     found.add(IPv4Network((address, match["mask"] or match["bits"] or 8 * len(octets)), strict=False))
     return [str(it) for it in sorted(found)]

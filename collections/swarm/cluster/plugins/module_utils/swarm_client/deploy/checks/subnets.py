@@ -27,8 +27,8 @@ SUBNET = Kind(
     "subnet",
     Severity.CONSENT,
     "`SERVICE.NAME` or `SERVICE:PATH`",
-    "A variable, a command or a file names addresses of Compose's networks, but not those of the stack. Outside of a "
-    "move it is a warning.",
+    "A variable, a label, a command or a file names addresses of Compose's networks, but not those of the stack. "
+    "Outside of a move it is a warning.",
 )
 _DOCKER_POOLS = tuple(f"172.{number}.0.0/16" for number in range(17, 31))
 """Docker goes on with 172.31.0.0/16 and 192.168.0.0/16, but those are more often the network of AWS or of a LAN."""
@@ -111,6 +111,9 @@ def _list_settings(short: str, spec: Json, before: Json | None) -> Iterator[_Tex
     for name, value in parse_environment(read(spec, f"{_CONTAINER}.Env")).items():
         if old.get(name) != value:
             yield _Text(f"{short}.{name}", f"the variable {name}", find_ranges(value))
+    for name, value in (read(spec, f"{_CONTAINER}.Labels") or {}).items():
+        if (read(before, f"{_CONTAINER}.Labels") or {}).get(name) != value:
+            yield _Text(f"{short}.{name}", f"the label {name}", find_ranges(value))
     if (words := read(spec, f"{_CONTAINER}.Args")) and words != read(before, f"{_CONTAINER}.Args"):
         yield _Text(f"{short}.command", "the command", find_ranges("\n".join(words)))
 

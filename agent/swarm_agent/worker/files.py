@@ -174,9 +174,9 @@ class FileStore:
             )
         return mounts
 
-    def give(self, task_id: str, files: Sequence[PlannedFile], owner: tuple[int, int] | None) -> None:
-        """Give the written files that are for their reader to this owner. Without one, let everybody read them."""
-        for number, file in enumerate(files):
+    def give(self, task_id: str, files: Sequence[PlannedFile], owners: Sequence[tuple[int, int] | None]) -> None:
+        """Give each written file that is for its reader to its owner. Without one, let everybody read it."""
+        for number, (file, owner) in enumerate(zip(files, owners, strict=True)):
             path = self.root / task_id / str(number)
             if file.is_for_reader and owner is not None:
                 os.chown(path, *owner)

@@ -8,6 +8,7 @@ file must stay readable for all, because any of them may need it.
 from __future__ import annotations
 
 import asyncio
+import re
 from collections.abc import Mapping, Sequence
 
 from swarm_agent.model.specs import ContainerSpec
@@ -18,6 +19,7 @@ from .owners import Ids, ids_of, read_accounts
 
 NOBODY = 65534
 _OF_THE_SYSTEM = ("_apt", "Debian-exim", "guest", "messagebus", "ntp", "polkitd", "sshd", "tcpdump", "uuidd")
+_PLACES_OF_ROOT = re.compile(r"/root/|/etc/(ssh/|sudoers|cron|logrotate|periodic/)|/var/spool/cron/(crontabs/)?root$")
 _FIRST_OWN_UID = 100
 _LOW_ACCOUNTS = ("postgres", "mysql")  # Alpine and Red Hat give them ids below 100
 
@@ -38,6 +40,11 @@ def choose_reader(spec: ContainerSpec, user: str, env: Mapping[str, str], passwd
     if len(added) > 1:
         return None
     return min(added, default=None) or accounts.get("www-data") or accounts.get("nobody") or own
+
+
+def is_for_root(target: str) -> bool:
+    """Return whether a file is read before any switch of the account, by a program that may check its owner."""
+    return _PLACES_OF_ROOT.match(target) is not None
 
 
 def _is_added(name: str, uid: int) -> bool:
@@ -61,6 +68,8 @@ async def hand_over(
         return
     config, shift = (await engine.inspect(container_id)).config, confinement(await engine.info())
     env = dict(entry.partition("=")[::2] for entry in config.env or ())
-    reader = choose_reader(spec, config.user, env, *await read_accounts(engine, container_id))
-    owner = (reader[0] + shift.uid, reader[1] + shift.gid) if reader else None
-    await asyncio.to_thread(store.give, task_id, files, owner)
+    passwd, group = await read_accounts(engine, container_id)
+    own, reader = ids_of(config.user, passwd, group), choose_reader(spec, config.user, env, passwd, group)
+    readers = [own if is_for_root(file.target) else reader for file in files]
+    owners = [(it[0] + shift.uid, it[1] + shift.gid) if it else None for it in readers]
+    await asyncio.to_thread(store.give, task_id, files, owners)

@@ -56,3 +56,17 @@ async def test_a_deployed_file_stays_open_until_the_user_decides(shop):
 async def test_the_files_own_keys_win(shop):
     owners, _output = await deploy(shop, 0o600, secrets=[{"source": "key", "uid": "70", "mode": 0o440}])
     assert owners[0] == ("70", "0", 0o440)
+
+
+@pytest.mark.parametrize(
+    ("outer", "inner", "found"),
+    [(0o755, 0o755, OPEN), (0o700, 0o755, ("auto", "auto", 0o600)), (0o755, 0o750, ("auto", "auto", 0o640))],
+)
+async def test_a_file_in_a_private_folder_is_private(shop, outer, inner, found):
+    shop.write(1, volumes=["./certs:/certs:ro"])
+    (shop.folder / "certs/live").mkdir(parents=True)
+    (shop.folder / "certs/live/key").write_text("key")
+    for path, mode in {"compose.yaml": 0o644, "certs": outer, "certs/live": inner, "certs/live/key": 0o644}.items():
+        (shop.folder / path).chmod(mode)
+    await shop("deploy")
+    assert [(it.file.uid, it.file.gid, it.file.mode) for it in shop.spec().task_template.container.configs] == [found]

@@ -3,7 +3,7 @@
 import pytest
 
 from swarm_agent.model.specs import ContainerSpec
-from swarm_agent.worker.private_files import choose_reader
+from swarm_agent.worker.private_files import choose_reader, is_for_root
 
 BUSYBOX = "root:x:0:0::/:\nnobody:x:65534:65534::/:\n"
 DEBIAN = BUSYBOX + "www-data:x:33:33::/:\n_apt:x:100:65534::/:\nmessagebus:x:101:102::/:\n"
@@ -34,3 +34,8 @@ def test_the_reader_is_the_user_or_the_one_account_that_root_may_become(user, pa
 def test_root_without_its_capabilities_can_still_read(added, reader):
     spec = ContainerSpec(capability_drop=["ALL"], capability_add=added)
     assert choose_reader(spec, "", {}, MONGO, "") == reader
+
+
+def test_root_keeps_the_files_whose_owner_its_programs_check():
+    assert all(map(is_for_root, ["/root/.netrc", "/etc/ssh/ssh_host_rsa_key", "/etc/cron.d/a", "/etc/sudoers.d/a"]))
+    assert not any(map(is_for_root, ["/rootfs/key", "/run/secrets/root/key", "/etc/ssl/key", "/home/git/.ssh/id"]))

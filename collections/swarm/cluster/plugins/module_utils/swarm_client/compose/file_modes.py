@@ -4,31 +4,39 @@ from __future__ import annotations
 
 import os
 import stat
+from pathlib import Path
 from typing import Any
 
-from ..rules.file_owners import READER
+from ..rules.file_owners import READER, narrow_by_folders
 from .project import Project
 
 
-def describe_privacy(path: str, project: Project) -> dict[str, Any]:
+def describe_privacy(path: str, project: Project, mounted: str = "") -> dict[str, Any]:
     """Return the key `private` for the reference to a private file; nothing for one that everybody may read.
+    `mounted` is the folder through which the container sees the file.
 
     deploy/plan/private_files.py applies it. Under a strict umask all files look private, so `is_deliberate` compares
     the file with the project's folder and its compose files."""
     try:
-        status, folder = os.stat(path), os.stat(project.request.folder)
+        around = [_read_owner(it) for it in Path(path).parents if mounted and it.is_relative_to(mounted)]
+        file_uid, file_gid, mode = narrow_by_folders(_read_owner(Path(path)), around)
+        folder = os.stat(project.request.folder)
     except OSError:  # its content comes from the stored variables, or its reader reports the error
         return {}
-    mode = stat.S_IMODE(status.st_mode) & 0o777
     if mode & stat.S_IROTH or path in project.stand_ins:
         return {}
     usual = folder.st_mode
     sources = (os.path.join(project.request.folder, it) for it in project.request.sources if isinstance(it, str))
     for file in filter(os.path.isfile, sources):
         usual |= os.stat(file).st_mode
-    has_other_owner = status.st_uid not in (0, folder.st_uid)
-    is_for_a_group = status.st_uid == 0 and status.st_gid not in (0, folder.st_gid) and bool(mode & stat.S_IRGRP)
+    has_other_owner = file_uid not in (0, folder.st_uid)
+    is_for_a_group = file_uid == 0 and file_gid not in (0, folder.st_gid) and bool(mode & stat.S_IRGRP)
     is_given_away = has_other_owner or is_for_a_group
-    uid, gid = (str(status.st_uid), str(status.st_gid)) if is_given_away else (READER, READER)
+    uid, gid = (str(file_uid), str(file_gid)) if is_given_away else (READER, READER)
     is_deliberate = is_given_away or bool(usual & ~mode & 0o644)
     return {"private": {"uid": uid, "gid": gid, "mode": f"{mode:04o}", "is_deliberate": is_deliberate}}
+
+
+def _read_owner(path: Path) -> tuple[int, int, int]:
+    status = path.stat()
+    return status.st_uid, status.st_gid, status.st_mode & 0o777

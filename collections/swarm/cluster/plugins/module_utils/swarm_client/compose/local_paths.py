@@ -250,7 +250,7 @@ class LocalPaths:
             item["source"], path, self._objects.project.read_sent_file(item.replace_value(path))
         )
         mode = "0555" if path not in self._objects.project.stand_ins and os.stat(path).st_mode & 0o100 else "0444"
-        privacy = describe_privacy(path, self._objects.project)
+        privacy = describe_privacy(path, self._objects.project, resolve_mount_source(item, self._objects.project))
         return {**config, "target": target, "uid": "0", "gid": "0", "mode": mode, **privacy}
 
 

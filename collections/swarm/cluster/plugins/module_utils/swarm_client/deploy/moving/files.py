@@ -16,6 +16,8 @@ from urllib.parse import urlencode
 from ...api.answers import Json
 from ...api.client import Client, join_path
 from ...api.errors import ApiError, Kind
+from ...rules.file_owners import narrow_by_folders
+from ...rules.folders import is_inside
 from .project import Container, Files, Permissions, name_source
 
 _LARGEST_ARCHIVE = 5 << 20  # bytes; more than any folder that travels as configs
@@ -73,6 +75,7 @@ def _unpack_archive(packed: bytes, target: str) -> tuple[Files, Permissions]:
 
     files: Files = {}
     permissions: Permissions = {}
+    folders: Permissions = {}
     with tarfile.open(fileobj=io.BytesIO(packed)) as archive:
         members = archive.getmembers()
         if members[0].issym():
@@ -82,6 +85,11 @@ def _unpack_archive(packed: bytes, target: str) -> tuple[Files, Permissions]:
             with contextlib.suppress(KeyError, RecursionError):  # a link leads out of the folder, or to itself
                 if opened := archive.extractfile(member):
                     files[path] = opened.read()
-            if member.isfile() or member.islnk():
-                permissions[path] = member.uid, member.gid, member.mode & 0o7777
+            owner = member.uid, member.gid, member.mode & 0o7777
+            if member.isdir():
+                folders[path] = owner
+            elif member.isfile() or member.islnk():
+                permissions[path] = narrow_by_folders(
+                    owner, (folders[it] for it in reversed(folders) if is_inside(path, it))
+                )
     return files, permissions

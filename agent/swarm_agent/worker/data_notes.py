@@ -50,6 +50,7 @@ class DataPlace:
     root: Path | None = None
     folder: Path | None = None
     is_new: bool = False  # the engine will create the volume
+    subpath: str = ""
 
     def may_have_files(self) -> bool:
         """Return False if the folder is known to have no regular file, apart from hidden ones. Blocking."""
@@ -87,10 +88,10 @@ async def locate_source(engine: EngineHttp, source: str, target: str = "", subpa
         return DataPlace(source, target, folder=None if is_hidden else Path(source))
     volume = await EngineVolumes(engine).find(source)
     if volume is None:
-        return DataPlace(source, target, is_new=True)
+        return DataPlace(source, target, is_new=True, subpath=subpath)
     if volume.is_external:
         return DataPlace(source, target)
-    return DataPlace(source, target, Path(volume.mountpoint), Path(volume.mountpoint, subpath))
+    return DataPlace(source, target, Path(volume.mountpoint), Path(volume.mountpoint, subpath), subpath=subpath)
 
 
 async def locate_data(engine: EngineHttp, task: Task) -> list[DataPlace]:

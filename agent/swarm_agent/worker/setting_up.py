@@ -42,7 +42,8 @@ async def review_data(tracked: TrackedTask, body: dict[str, Any], image: dict[st
     task = tracked.task
     places = await locate_data(tracked.host.engine, task)
     notes = await tracked.host.notes.read(name_note(task), places)
-    if hostname := host_names.choose_name(task, notes):
+    filed = await asyncio.to_thread(host_names.list_filed_names, task, places)
+    if hostname := host_names.choose_name(task, notes, filed):
         body["Hostname"] = hostname
     setup = plan_setup(task, image, places)
     tracked.setup = setup if setup and not await _have_files(setup.places) else None

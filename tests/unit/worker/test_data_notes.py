@@ -11,7 +11,7 @@ from swarm_agent.model.specs import ContainerSpec, Mount, TaskSpec
 from swarm_agent.volumes import programs
 from swarm_agent.worker.data_notes import MOST_ATTRIBUTES, DataNotes, DataPlace, Note, name_note
 from swarm_agent.worker.first_start import describe_half_setup, plan_setup
-from swarm_agent.worker.host_names import choose_name
+from swarm_agent.worker.host_names import choose_name, list_filed_names
 
 as_root = pytest.mark.skipif(os.geteuid() != 0, reason="the attributes need root")
 POSTGRES = {"Cmd": ["postgres"], "Env": ["PGDATA=/var/lib/postgresql/data"]}
@@ -60,6 +60,16 @@ async def test_many_replicas_leave_room_for_the_stamp(tmp_path):
         await notes.change(f"web.{slot}", [shared], hostname=f"n{slot}")
     assert len(os.listxattr(shared.root)) <= MOST_ATTRIBUTES
     assert [(await notes.read(f"web.{slot}", [shared]))[0].hostname for slot in (0, 39)] == ["n0", "n39"]
+
+
+def test_imported_data_of_rabbitmq_keeps_the_name_under_which_it_is_filed(tmp_path):
+    task, place, old, new = task_of(image="rabbitmq:4"), volume(tmp_path / "data"), "0" * 12, "a" * 12
+    for age, name in enumerate((old, new, "localhost", f"{old}-plugins-expand")):
+        (folder := place.folder / f"mnesia/rabbit@{name}").mkdir(parents=True)
+        os.utime(folder, (age, age))
+    filed = list_filed_names(task, [place, DataPlace("/root/hidden")])
+    assert [choose_name(task, [note], filed) for note in (None, Note("other"), Note(old))] == [new, new, old]
+    assert list_filed_names(task_of(), [place]) == []
 
 
 def test_a_new_name_is_fixed_and_differs_between_stacks_and_slots():

@@ -28,7 +28,7 @@ from swarm_agent.volumes import programs
 from swarm_agent.volumes.errors import VolumeError
 from swarm_agent.worker import host_names, owners, private_files, templates
 from swarm_agent.worker.content import ContentCopies
-from swarm_agent.worker.data_notes import DataNotes, locate_data, name_note
+from swarm_agent.worker.data_notes import DataNotes, DataPlace, Note, locate_data, name_note
 from swarm_agent.worker.engine_calls import Engine
 from swarm_agent.worker.files import FilesError, FileStore, confinement, plan_files
 from swarm_agent.worker.gotemplate import TemplateError
@@ -85,6 +85,9 @@ class ServiceStarts:
         """Raises Postponed, EngineGone and OSError."""
         self.enter(ProofPhase.STARTING)
         try:
+            _places, notes = await self._read_notes()
+            if any(note and note.is_half_set_up for note in notes):
+                return ProofResult(ProofVerdict.FAILED, "the backup was made before the first initialisation had ended")
             spec = await self._spec()
             result = await self._compare(spec)
         except (EngineRefusal, FilesError, TemplateError, VolumeError) as error:
@@ -116,10 +119,16 @@ class ServiceStarts:
 
     async def _choose_hostname(self) -> str:
         """Return the name that a task would get on the restored data."""
-        task = self.copy.task
-        live = await locate_data(self.tools.engine, task)
-        places = [dataclasses.replace(it, root=self.restored[it.source]) for it in live if it.source in self.restored]
-        return host_names.choose_name(task, await self.tools.notes.read(name_note(task), places))
+        places, notes = await self._read_notes()
+        filed = await asyncio.to_thread(host_names.list_filed_names, self.copy.task, places)
+        return host_names.choose_name(self.copy.task, notes, filed)
+
+    async def _read_notes(self) -> tuple[list[DataPlace], list[Note | None]]:
+        """Return the restored places, and the note of each."""
+        live = await locate_data(self.tools.engine, self.copy.task)
+        roots = [(it, self.restored[it.source]) for it in live if it.source in self.restored]
+        places = [dataclasses.replace(it, root=root, folder=root / it.subpath) for it, root in roots]
+        return places, await self.tools.notes.read(name_note(self.copy.task), places)
 
     async def _compare(self, spec: ContainerSpec) -> ProofResult:
         places = {name: self.folder / f"control-{number}" for number, name in enumerate(self.restored)}

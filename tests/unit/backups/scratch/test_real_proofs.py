@@ -229,6 +229,13 @@ async def test_a_database_that_cannot_start_fails_the_proof(with_rows):
     assert "database files are incompatible" in outcome.output
 
 
+async def test_a_backup_from_the_first_initialisation_fails_the_proof(with_rows):
+    os.setxattr(with_rows.data, "trusted.swarm.task.app.1", b'{"is_half_set_up": true}')
+    await with_rows.save()
+    outcome = await with_rows.verify()
+    assert outcome.verdict == "failed" and "first initialisation" in outcome.reason
+
+
 async def test_a_database_that_quietly_begins_anew_fails_the_proof(with_rows):
     await with_rows.declare(container={"Env": ["POSTGRES_PASSWORD=x", f"PGDATA={PGDATA}/elsewhere"]})
     await with_rows.save()

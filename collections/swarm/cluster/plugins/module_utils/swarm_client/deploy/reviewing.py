@@ -37,6 +37,7 @@ from .data.outer_folders import check_outer_folders
 from .desired import Desired, Options
 from .image import lost, platforms
 from .plan import selection
+from .plan.first_imports import check_first_imports
 from .plan.objects import EXTERNAL
 from .plan.planning import check_label_levels
 from .rollout.fetching import NewImages, find_failed_pulls, find_forbidden_images, review_taken_images
@@ -107,6 +108,7 @@ def _run_checks(review: Review) -> Iterator[Finding]:
     yield from previews.check_preview(desired, options) if desired.preview else ()
     yield from ancestry.check_ancestry(state, plan, options.origin, may_diverge=bool(desired.preview))
     yield from emptied.check_emptied(desired, state, plan, options.origin)
+    yield from check_first_imports(state, plan)
     yield from subnets.check_subnets(desired, state, plan)
     yield from uploads.check_deployment(desired, state, options.origin)
     read_kept = partial(history.read_deployed_services, review.client)

@@ -28,6 +28,7 @@ class Program:
     is the one for its clients. `folders` hold its data, unless the variable `folder_variable` names another.
 
     `peer_ports` serve only the program's own cluster, and open long before the others.
+    `named_folders` are the paths in a volume that end with the host name under which the program has filed its data.
     `servers` are the names of its process, for an image that initialises only an empty data folder."""
 
     title: str
@@ -37,6 +38,7 @@ class Program:
     folder_variable: str = ""
     servers: tuple[str, ...] = ()
     peer_ports: tuple[int, ...] = ()
+    named_folders: tuple[str, ...] = ()
     is_database: bool = True  # a new version may convert the data, which the old version may then damage
 
 
@@ -81,7 +83,14 @@ PROGRAMS = (
     Program("MinIO", ("minio",)),
     Program("Neo4j", ("neo4j",), (7687,), ("/var/lib/neo4j",)),
     Program("Qdrant", ("qdrant",), (6333,), ("/qdrant/storage",)),
-    Program("RabbitMQ", ("rabbitmq",), (5672, 15672), ("/var/lib/rabbitmq",), peer_ports=(4369, 25672)),
+    Program(
+        "RabbitMQ",
+        ("rabbitmq",),
+        (5672, 15672),
+        ("/var/lib/rabbitmq",),
+        peer_ports=(4369, 25672),
+        named_folders=("mnesia/rabbit@", "rabbit@"),
+    ),
     Program("Redis", ("redis", "valkey"), (6379,), ("/var/lib/redis", "/bitnami/redis")),
     Program("SQL Server", ("mssql",), (1433,), ("/var/opt/mssql",)),
     Program("Oracle", ("oracle",), (1521,), ("/opt/oracle/oradata",)),

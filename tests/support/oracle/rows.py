@@ -37,7 +37,7 @@ PATTERNS = {
     ],
     "container-name": ["start web: gets a signal for its container_name: 1 -> 0"],
     "domain-name": [rf"{ALWAYS} limited: domain name: example\.test -> \(none\)"],
-    "subnet": [f"{ALWAYS} {ANY}: network pool: a /16 of 172.16.0.0/12 -> a /24 of 10.0.0.0/8"],
+    "subnet": [f"{ALWAYS} {ANY}: network pool: a /16 in 172.x -> a /24 in 10.x"],
     "moved-subnet": ["move edge: network range: 192.168.77.64/28 of 192.168.77.0/24 -> 192.168.78.64/28 of .*"],
     "gateway": [f"{ALWAYS} edge: network gateway: 192.168.77.254 -> gateway"],
     "mtu": [f"{ALWAYS} {ANY}: network mtu: 1500 -> 1450"],

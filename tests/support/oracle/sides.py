@@ -16,7 +16,6 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from tests.support import deploying, used_host
-from tests.support.buildx import fetch_buildx
 from tests.support.waiting import eventually
 
 HERE = Path(__file__).parent
@@ -253,7 +252,6 @@ class Compose(Side):
 
     def up(self):
         used_host.install_compose(self._home, self.host.name)
-        shutil.copy(fetch_buildx(), self.root / used_host.PLUGINS)
         write_project(self.root / FOLDER.lstrip("/"))
         self.compose("up --detach")
 

@@ -32,7 +32,7 @@ CGROUP = (
     *("memory/memory.swappiness", "cpu/cpu.cfs_quota_us", "cpu/cpu.shares", "pids/pids.max"),
 )
 SYSCTLS = ("net/core/somaxconn", "net/ipv4/ip_unprivileged_port_start", "net/ipv4/ping_group_range", "kernel/shmmni")
-POOLS = [ipaddress.ip_network(it) for it in ("172.16.0.0/12", "10.0.0.0/8")]
+POOLS = (10, 172)  # by their first byte; the plan would take a whole range here for one that the probe trusts
 SIOCGIFADDR, SIOCGIFNETMASK = 0x8915, 0x891B
 sick, signalled = threading.Event(), threading.Event()
 
@@ -94,8 +94,8 @@ def observe_network():
     yield "network mtu", " ".join(sorted({read(f"/sys/class/net/{it}/mtu") for it in names}))
     yield "network arp_ignore", max(read(f"/proc/sys/net/ipv4/conf/{it}/arp_ignore") for it in names)
     # An address from a pool is chosen by chance. Of a subnet that the project names, the first 28 bits show its range.
-    pooled = {f"a /{it.network.prefixlen} of {pool}" for it in own for pool in POOLS if it.ip in pool}
-    named = [it for it in own if not any(it.ip in pool for pool in POOLS)]
+    pooled = {f"a /{it.network.prefixlen} in {it.ip.packed[0]}.x" for it in own if it.ip.packed[0] in POOLS}
+    named = [it for it in own if it.ip.packed[0] not in POOLS]
     yield "network pool", " ".join(sorted(pooled))
     yield "network range", " ".join(f"{ipaddress.ip_network((it.ip, 28), False)} of {it.network}" for it in named)
     routes = [line.split() for line in Path("/proc/net/route").read_text().splitlines()[1:]]

@@ -53,6 +53,7 @@ PATTERNS = {
         f"{ALWAYS} db: write to /greeting: works -> fails",
         f"{ALWAYS} (web|db): mode of (/conf/public|/settings|/site/index.html): -rw-r--r-- -> -r--r--r--",
     ],
+    "private-owner": ["(start|crash|sicken|restart|reboot) slow: owner of /private/root: 0:0 -> 65534:65534"],
     "sent-folder": [
         f"{ALWAYS} (web|db): mount (/site|/conf): ro -> rw nosuid nodev noexec tmpfs",
         f"{ALWAYS} (web|db): mount (/site/index.html|/conf/public): None -> ro tmpfs",

@@ -80,7 +80,7 @@ _LIFE = {
         "New connections after the stop signal",
         "still reach the container",
         "go to other tasks, or are refused; open ones stay",
-        "An update thus loses no request.",
+        "An update thus loses no request. The signal [waits for open requests](deploy.md#stopping-a-task).",
     ),
 }
 _NETWORK = {
@@ -162,6 +162,12 @@ _FILES = {
         "is the server's file, or a file in the container",
         "is a read-only copy in memory; if all may read it, it has mode 0444",
         "Tasks run on hosts that lack the project. Deploy again after a change.",
+    ),
+    "private-owner": Difference(
+        "A private file without `chown`, in an image that starts as root",
+        "belongs to its owner on the server",
+        "belongs to the account that the image may switch to; a move keeps the owner",
+        "Your own uid means nothing in the container. See [Private files](deploy-data.md#private-files).",
     ),
     "sent-folder": Difference(
         "A small read-only folder",

@@ -33,7 +33,8 @@ PATTERNS = {
     ],
     "container-names": [
         f"{ALWAYS} web: address of oracle-db-1: db -> unknown",
-        rf"{ALWAYS} (?P<own>\w+): name (of its own address|that patient sees): \S+ -> oracle_(?P=own)\.1\.TASK\.oracle_\w+",
+        rf"{ALWAYS} (?P<own>\w+): name (of its own address|that patient sees): \S+ -> "
+        r"oracle_(?P=own)\.1\.TASK\.oracle_\w+",
     ],
     "container-name": ["start web: gets a signal for its container_name: 1 -> 0"],
     "domain-name": [rf"{ALWAYS} limited: domain name: example\.test -> \(none\)"],

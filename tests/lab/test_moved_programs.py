@@ -40,7 +40,7 @@ services:
       labels:
         swarm.backup.repository: cluster
         swarm.backup.password: backup_password
-        swarm.backup.verify_command: rabbitmqctl -q list_queues name messages | awk '$$2 >= {count}+0' | grep ^names
+        swarm.backup.verify_command: rabbitmqctl -q list_queues name messages | awk '$$2 >= {count}' | grep ^names
 secrets:
   backup_password:
     environment: BACKUP_PASSWORD
@@ -232,7 +232,7 @@ def test_the_proof_of_a_backup_sees_the_messages(office):
     count = len(office.clients["rabbitmq"].acknowledged)
     office.write("compose.override.yaml", BACKED_UP.format(count=count))
     office.type("swarm deploy && swarm volume backup office_rabbitmq")
-    assert "checked" in office.type("swarm volume verify office_rabbitmq")
+    assert "office_rabbitmq: checked" in office.type("swarm volume verify office_rabbitmq")
 
 
 def test_a_restored_backup_has_the_messages(office):

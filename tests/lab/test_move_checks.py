@@ -20,7 +20,7 @@ docker commit -c 'ENTRYPOINT ["env"]' -c 'CMD ["sleep", "1d"]' -c 'WORKDIR /work
 EVERYTHING = """
 x-base: &base {image: "127.0.0.1:1/tiny:1", restart: always}
 services:
-  plain: *base
+  plain: {<<: *base, secrets: [password], configs: [inline]}
   all.keys:
     <<: *base
     container_name: all-keys
@@ -70,6 +70,8 @@ services:
   nested: {<<: *base, volumes: ["./conf:/conf:ro", "./motd:/conf/a:ro"]}
   relative: {<<: *base, volumes: ["./motd:/etc/relative:ro"]}
 networks: {back: }
+secrets: {password: {environment: PASSWORD}}
+configs: {inline: {content: "of ${PASSWORD}"}}
 """
 KEYS = """aliases cap_add cap_drop command cpus devices dns dns_opt dns_search entrypoint extra_hosts group_add
 healthcheck hostname init mem_limit oom_score_adj pids_limit read_only security_opt shm_size stdin_open
@@ -125,6 +127,7 @@ def test_the_projects_own_file_gives_no_finding_and_another_one_names_each_setti
         server.write(name, name)
     (server.folder / "conf/link").symlink_to("b")
     server.write("profile.json", '{"defaultAction": "SCMP_ACT_ALLOW"}')
+    server.write(".env", "PASSWORD=the-server")
     server.run_under_compose(root, EVERYTHING)
     assert server.list_stops() == set()
 
@@ -132,6 +135,7 @@ def test_the_projects_own_file_gives_no_finding_and_another_one_names_each_setti
     bare = {name: {"image": IMAGE, "restart": "always"} for name in services}
     server.write("compose.override.yaml", "services:\n" + "".join(f"  {it}: !override {bare[it]}\n" for it in bare))
     server.write("motd", "other")
+    server.write(".env", "PASSWORD=the-laptop")
     server.compose("stop plain")
     assert server.list_stops() == {
         *(f"move-setting:all-keys.{key}" for key in KEYS.split()),
@@ -140,6 +144,7 @@ def test_the_projects_own_file_gives_no_finding_and_another_one_names_each_setti
         *(f"move-setting:many.{key}" for key in ("entrypoint", "command", "healthcheck", "replicas")),
         *(f"move-setting:many.{key}" for key in ("cpus", "mem_limit", "pids_limit")),
         "move-setting:plain.state",
+        *(f"move-file:plain:{it}" for it in ("/run/secrets/password", "/inline")),
         *(f"move-file:{it}" for it in ("localtime:/motd", "nested:/conf/a", "relative:/etc/relative")),
     }
     server.compose("down")

@@ -241,6 +241,7 @@ def test_a_container_that_does_not_work_stops_the_move_until_its_remedy_is_taken
         ("extra_hosts", ["a=[::1]"], "HostConfig", {"ExtraHosts": ["a:::1"]}),
         ("cpus", 0.1, "HostConfig", {"NanoCpus": 100000001}),
         ("gpus", "all", "HostConfig", {"DeviceRequests": [{"Count": -1}]}),
+        ("logging", {"driver": "syslog"}, "HostConfig", {"LogConfig": {"Type": "syslog"}}),
         ("runtime", "nvidia", "HostConfig", {"Runtime": "nvidia"}),
         ("security_opt", ["label:disable"], "HostConfig", {"SecurityOpt": ["label=disable"]}),
     ],
@@ -250,6 +251,23 @@ def test_a_setting_that_the_file_does_not_explain_is_named_without_its_value(tmp
     assert Planned(tmp_path, {key: value}, old).words == []
     [finding] = Planned(tmp_path, {}, old).findings
     assert finding.words == f"move-setting:app.{key}" and "hidden" not in str(finding)
+
+
+@pytest.mark.parametrize(
+    ("real", "declared", "key"),
+    [
+        ("/opt/s/key:/run/secrets/key:ro", [], "secrets"),
+        ("/srv/a:/d:ro", ["/srv/a:/d"], "volumes"),
+        ("s_data:/d", [{"type": "volume", "source": "data", "target": "/d", "volume": {"subpath": "a"}}], "volumes"),
+    ],
+)
+def test_a_lost_secret_and_another_view_of_the_same_data_are_named(tmp_path, real, declared, key):
+    assert Planned(tmp_path, {"volumes": declared}, container(real)).words == [f"move-setting:app.{key}"]
+
+
+def test_an_internal_network_is_not_opened_in_silence(tmp_path):
+    networks = [{"Name": "s_default", "Internal": True}]
+    assert Planned(tmp_path, {}, container(), networks=networks).words == ["move-setting:s_default.internal"]
 
 
 def test_what_the_engine_and_the_agent_have_set_is_no_difference(tmp_path):

@@ -20,6 +20,7 @@ from ..data.project_folders import MOST_NAMED, PATH, read_mount_labels
 from ..data.storage import read_fixed_host
 from ..desired import Desired, Options, parse_environment
 from ..state import SLOT, State, list_mounts
+from .files import list_unmounted
 from .mounts import DataPlan, is_part_of, list_sent_files
 from .project import PROJECT, Container, Files, Project
 from .record import Record
@@ -145,6 +146,9 @@ def check_move(
         yield from _compare_settings(service, desired, plan, project)
         if change := find_state_change(service, desired, plan, project, record):
             yield Finding(SETTING, f"{service}.state", *change)
+    internal = {it["Name"] for it in project.networks if it.get("Internal")}
+    for name in sorted(internal & {it["name"] for it in desired.networks.values() if not it.get("internal")}):
+        yield Finding(SETTING, f"{name}.internal", f"network {name} is internal, but the stack's is not", _SAME_FILES)
     yield from _compare_merged_folders(desired, state, data)
     for service in sorted({it.service for it in project.containers if it.runs} - plan.needs.keys()):
         remedy = "If it has a profile, name that with --profile (profiles in Ansible)."
@@ -202,6 +206,13 @@ def _compare_ports(container: Container, spec: Json) -> Iterator[Finding]:
 
 def _compare_files(container: Container, sent: dict[str, Files], desired: Desired) -> Iterator[Finding]:
     read_only = set(map(clean_path, desired.steps[container.service].get("read_only", ())))
+    for target in list_unmounted(container, sent):
+        if reason := container.unread.get(target):
+            fact = f"cannot compare {target} of service {container.service} with its container's: {reason}"
+            yield Finding(FILE, f"{container.service}:{target}", fact, "Compare it with your project's by hand.")
+        elif container.files.get(target, sent[target]) != sent[target]:
+            fact = f"service {container.service} would get another {target} than its container {container.name} has"
+            yield Finding(FILE, f"{container.service}:{target}", fact, _SAME_FILES)
     for mount in (it for it in container.mounts if it["Destination"] in sent):
         target = mount["Destination"]
         if mount["RW"] and target not in read_only:

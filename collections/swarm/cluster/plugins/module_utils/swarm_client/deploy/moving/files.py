@@ -32,8 +32,16 @@ def is_unknown_call(error: ApiError) -> bool:
     return error.status == 404 or error.kind == Kind.WORKER
 
 
+def list_unmounted(container: Container, targets: Collection[str]) -> list[str]:
+    """Return the outermost targets without a mount. Compose writes a secret or config without `file` to such a one."""
+    mounted = {it["Destination"] for it in container.mounts}
+    covering = {*targets, *mounted}
+    outermost = (it for it in targets if not any(it != other and is_inside(it, other) for other in covering))
+    return sorted(it for it in outermost if it not in mounted)
+
+
 def add_files(client: Client, stack: str, container: Container, targets: Collection[str]) -> Container:
-    """Return the container with the files of its mounts at these targets. Raises ClientError."""
+    """Return the container with the files that it has at these targets. Raises ClientError."""
     files: dict[str, Files] = {}
     permissions: Permissions = {}
     unread: dict[str, str] = {}
@@ -43,14 +51,25 @@ def add_files(client: Client, stack: str, container: Container, targets: Collect
             permissions |= found
         except _Unreadable as error:
             unread[mount["Destination"]] = str(error)
+    for target in list_unmounted(container, targets):
+        try:
+            files[target], _permissions = _read_from_engine(client, container, target)
+        except ApiError as error:
+            unread |= {} if error.status == 404 else {target: error.reason}
+        except _Unreadable as error:
+            unread[target] = str(error)
     return replace(container, files=files, permissions=permissions, unread=unread)
+
+
+def _read_from_engine(client: Client, container: Container, target: str) -> tuple[Files, Permissions]:
+    path = join_path("/containers", container.id, f"archive?{urlencode({'path': target})}")
+    return _unpack_archive(_download(client.stream("GET", path)), target)
 
 
 def _read_mount(client: Client, stack: str, container: Container, mount: Json) -> tuple[Files, Permissions]:
     target = mount["Destination"]
-    of_engine = join_path("/containers", container.id, f"archive?{urlencode({'path': target})}")
     try:
-        return _unpack_archive(_download(client.stream("GET", of_engine)), target)
+        return _read_from_engine(client, container, target)
     except (ApiError, _Unreadable) as error:
         reason = error.reason if isinstance(error, ApiError) else str(error)
     try:

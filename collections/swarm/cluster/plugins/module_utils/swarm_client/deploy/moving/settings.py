@@ -6,6 +6,7 @@ in one spelling. Where the service sets nothing, the defaults of the container's
 
 from __future__ import annotations
 
+import posixpath
 import re
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
@@ -17,9 +18,10 @@ from ...resources.service_values import capabilities
 from ...rules.folders import clean_path, is_inside
 from ...rules.values import SECOND
 from ..desired import BRACES
-from .project import Container, Project
+from .project import Container, Project, name_source
 
 _GRACE_SECONDS, _SHM_BYTES = 10, 64 << 20  # the engine's defaults
+_SECRETS = "/run/secrets"
 _SHORT_ID = re.compile(r"[0-9a-f]{12}")
 _GIVEN_DNS = "swarm.agent.dns"  # the label with the servers that the agent gives a container on a cluster network
 _HEALTH_FIELDS = ("Test", "Interval", "Timeout", "StartPeriod", "StartInterval", "Retries")
@@ -199,6 +201,31 @@ def _read_aliases(pair: _Pair) -> Values:
     return old, old & {name for network in pair.given["networks"] for name in network["aliases"]}
 
 
+def _read_secrets(pair: _Pair) -> Values:
+    """Only a lost one counts. checks.py compares the contents."""
+    old = {it["Destination"] for it in pair.container.mounts if is_inside(it["Destination"], _SECRETS)}
+    new = {posixpath.join(_SECRETS, it["File"]["Name"]) for it in pair.task("Secrets") or ()}
+    new |= {it["target"] for it in (*pair.given["configs"], *pair.given["mounts"])}
+    return old, {it for it in old if any(is_inside(target, it) for target in new)}
+
+
+def _read_mount_options(pair: _Pair) -> Values:
+    """Compare how the same data is mounted. mounts.py decides about other data."""
+    subpaths = {it["Target"]: read(it, "VolumeOptions.Subpath") for it in pair.host("Mounts") or ()}
+    planned = {(it.get("Source"), clean_path(it["Target"])): it for it in pair.task("Mounts") or ()}
+    old, new = [], []
+    for mount in pair.container.mounts:
+        if successor := planned.get((name_source(mount), mount["Destination"])):
+            old.append((mount["RW"], clean_path(subpaths.get(mount["Destination"]) or "")))
+            new.append((not successor.get("ReadOnly"), clean_path(read(successor, "VolumeOptions.Subpath") or "")))
+    return old, new
+
+
+def _read_log_drivers(pair: _Pair) -> Values:
+    default = pair.project.engine.get("LoggingDriver") or "json-file"
+    return pair.host("LogConfig.Type") or default, read(pair.spec, "TaskTemplate.LogDriver.Name") or default
+
+
 class _Setting(NamedTuple):
     key: str
     read_values: Callable[[_Pair], Values]
@@ -261,6 +288,9 @@ _SETTINGS = (
     _Setting("ipc", lambda it: (_read_namespace(it.host("IpcMode")), it.given.get("ipc"))),
     _Setting("runtime", _read_runtimes),
     _Setting("aliases", _read_aliases),
+    _Setting("secrets", _read_secrets),
+    _Setting("volumes", _read_mount_options),
+    _Setting("logging", _read_log_drivers),
 )
 
 

@@ -182,6 +182,19 @@ def test_a_first_import_outlasts_the_timeout_of_the_deployment_that_adds_it(proj
     assert task_containers(project.manager, f"{project.folder.name}_db") == [container]
 
 
+def test_an_import_that_ends_within_the_grace_period_of_a_restart_is_complete(project):
+    project.declare(db=describe_slow_import() | {"stop_grace_period": "40s", "stop_signal": "SIGWINCH"})
+    project.write_import(GATE)
+    project.type("swarm deploy --timeout 15", code=1)
+    container = project.await_gate()
+    with project.started("swarm restart 2>&1") as restart:
+        eventually(lambda: project.count_tasks("db") == 2)
+        project.manager.engine(f"exec {container} touch /tmp/go")
+        output = restart.communicate()[0]
+    assert restart.returncode == 0, output
+    project.check_import(POSTGRES)
+
+
 def test_no_early_health_check_takes_the_cookie_of_a_fresh_rabbitmq(project):
     # A check runs as root. If it comes before the server, it creates a cookie that the server cannot read.
     project.write("slow-host.conf", '[ "$(id -u)" = 0 ] || [ -e /tmp/slept ] || { sleep 4; touch /tmp/slept; }\n')

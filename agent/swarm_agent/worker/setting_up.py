@@ -49,7 +49,9 @@ async def review_data(tracked: TrackedTask, body: dict[str, Any], image: dict[st
     tracked.setup = setup if setup and not await _have_files(setup.places) else None
     if setup and not tracked.setup:
         marked = [place for place, note in zip(places, notes, strict=True) if note and note.is_half_set_up]
-        if marked:
+        if marked and task.desired_state is TaskState.READY:  # its predecessor may still finish
+            tracked.setup = setup
+        elif marked:
             raise VolumeError(describe_half_setup(task, marked, tracked.host.hostname))
     is_new = bool(places) and not any(notes) and not task.update
     return tracked.setup is not None or (is_new and not await _have_files(places))
@@ -112,6 +114,12 @@ async def await_setup(tracked: TrackedTask, view: ContainerView, setup: Setup) -
     if is_server:
         await tracked.interruptible(_until_serving(tracked, view.pid), still=runs)
     tracked.report(Decision(Step.REPORT, TaskState.STARTING, "starting"))
+
+
+async def follow_setup(tracked: TrackedTask, pid: int) -> None:
+    """Note the end of an initialisation that may finish within the grace period. Raises OSError."""
+    if tracked.setup is not None and await _until_initialised(tracked, pid, tracked.setup):
+        await finish_setup(tracked)
 
 
 async def finish_setup(tracked: TrackedTask) -> None:

@@ -10,10 +10,12 @@ import msgspec
 
 from swarm_agent.model.network.rows import web_ports
 from swarm_agent.model.volume.project_folders import folder_images
+from swarm_agent.system.background import end
 from swarm_agent.system.engine import EngineError, EngineRefusal
 
 from .ending import KILLED
 from .observe import ContainerPhase, ContainerView
+from .setting_up import follow_setup
 from .sockets import until_drained
 from .tracked_task import TrackedTask
 
@@ -40,7 +42,7 @@ async def stop_container(tracked: TrackedTask, view: ContainerView) -> None:
         if tracked.row.addresses and runs and not tracked.unhealthy:
             routed = web_ports(tracked.row) or (ALL_PORTS if tracked.task.was_routed else ())
             tracked.was_undrained = not await until_drained(view.pid, grace / 2, routed) and grace > 0
-    signalled = time.monotonic()
+    signalled, following = time.monotonic(), asyncio.create_task(follow_setup(tracked, view.pid))
     try:
         await tracked.host.engine.stop(view.id, grace)
     except EngineRefusal as error:
@@ -48,6 +50,8 @@ async def stop_container(tracked: TrackedTask, view: ContainerView) -> None:
             log.warning("task %s: stop of container %s failed: %s", tracked.task.id, view.id[:12], error)
             await tracked.require_engine(error)
             await asyncio.sleep(RETRY_SECONDS)
+    finally:
+        await end(following)
     is_overdue = time.monotonic() - signalled >= grace
     await tracked.inspect()
     tracked.was_killed = is_overdue and tracked.view is not None and tracked.view.exit_code == KILLED

@@ -20,7 +20,7 @@ from swarm_agent.model.network.addresses import ip_of, mac_of
 from swarm_agent.model.network.rows import attachment_configs
 from swarm_agent.model.objects import NetworkAttachment, Task
 from swarm_agent.model.service import tmpfs
-from swarm_agent.model.service.extensions import task_options
+from swarm_agent.model.service.extensions import follows_compose, task_options
 from swarm_agent.model.service.runs import RUN_OF
 from swarm_client.rules.address_choice import is_address
 from swarm_client.rules.folders import clean_path
@@ -110,6 +110,7 @@ def _filled(values: dict[str, Any]) -> dict[str, Any]:
 
 
 def _config(task: Task, spec: specs.ContainerSpec) -> dict[str, Any]:
+    states_grace = follows_compose(task.service_labels) and spec.stop_grace_period is not None
     return _filled(
         {
             "Image": image_reference(spec.image),
@@ -122,6 +123,7 @@ def _config(task: Task, spec: specs.ContainerSpec) -> dict[str, Any]:
             "OpenStdin": spec.open_stdin,
             "StdinOnce": spec.open_stdin and RUN_OF in task.service_labels,  # its client's end of input reaches it
             "StopSignal": spec.stop_signal,
+            "StopTimeout": spec.stop_grace_seconds if states_grace else None,  # for `docker stop`
             "ExposedPorts": {_port_key(port): {} for port in host_ports(task)},
             "Entrypoint": spec.command,
             "Cmd": spec.args,

@@ -341,3 +341,9 @@ def test_stop_grace_in_whole_seconds(grace: int | None, seconds: int) -> None:
 def test_credential_specs_are_passed_to_the_engine(credential: CredentialSpec, option: str) -> None:
     host = made(a_task(ContainerSpec(image="x", privileges=Privileges(credential_spec=credential))))["HostConfig"]
     assert host["SecurityOpt"] == [option]
+
+
+@pytest.mark.parametrize(("labels", "seconds"), [({"swarm.task.compose": "true"}, 40), ({}, None)])
+def test_docker_stop_gives_a_compose_task_its_grace_period(labels, seconds):
+    task = a_task(ContainerSpec(image="redis", stop_grace_period=40 * 10**9), service_labels=labels)
+    assert made(task).get("StopTimeout") == seconds

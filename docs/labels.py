@@ -126,6 +126,7 @@ OTHERS = {
         ),
         Row("swarm.volumes.beside", "volumes whose host the service's new volumes join", "reference/deploy-data"),
         Row("swarm.deploy.owners", "on a moved service: the owners of its private files", "reference/deploy-data"),
+        Row("swarm.deploy.awaited", "on a service: another one waits until it is healthy", "reference/deploy"),
         Row("swarm.deploy.data", "on a job: the generations of the volumes' data at its last run", "reference/deploy"),
         Row("swarm.deploy.holder", "on a stack's deployment lock: who holds the lock", "reference/deploy"),
         Row(

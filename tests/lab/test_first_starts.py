@@ -157,6 +157,16 @@ def test_a_dependent_starts_when_the_port_is_open_although_the_check_passes_earl
     assert project.count_tasks("app") == 1
 
 
+def test_a_dependent_waits_for_a_port_that_neither_the_file_nor_the_image_names(project):
+    check = {"test": "true", "interval": "25s"}
+    server = IDLE | {"command": "sh -c 'sleep 8; exec python -m http.server'", "healthcheck": check}
+    connect = ["python", "-c", "import socket; socket.create_connection(('server', 8000))"]
+    waits = {"server": {"condition": "service_healthy"}}
+    project.declare(server=server, job=IDLE | {"command": connect, "restart": "no", "depends_on": waits})
+    project.type("swarm deploy")
+    assert project.count_tasks("job") == 1
+
+
 def test_a_first_import_outlasts_its_health_check(project):
     project.declare(db=describe_slow_import())
     project.write_import("sleep 15")

@@ -14,6 +14,7 @@ from swarm_agent.model.network.rows import EndpointRow, listeners_of, web_ports
 from swarm_agent.model.objects import Task
 from swarm_agent.model.service.extensions import START_WITHIN, start_within
 from swarm_agent.model.states import TaskState
+from swarm_client.rules.programs import AWAITED
 
 from .data_notes import keeps_notes
 from .first_start import find_program
@@ -85,8 +86,8 @@ async def _fail_task(tracked: TrackedTask, view: ContainerView, fault: str) -> N
 
 async def _await_port_behind_check(tracked: TrackedTask, view: ContainerView, row: EndpointRow) -> None:
     """A health check may pass before the server listens. Compose hides that by probing later, so a server gets the
-    time until Compose's first probe, and a well-known one more. A task with a command of its own may be a worker,
-    which opens no port."""
+    time until Compose's first probe, and a well-known one more. Any other task may be a worker, which opens no port,
+    so it waits only if another service does."""
     if view.health is HealthState.NONE or not keeps_notes(tracked.task):
         return
 
@@ -101,7 +102,7 @@ async def _await_port_behind_check(tracked: TrackedTask, view: ContainerView, ro
         if is_server:  # its settings may choose another port
             await await_any(set(ALL_PORTS).difference(program.peer_ports), LAST_START)
         wanted = {program.ports[0]} if program.ports[0] in wanted or not wanted else wanted
-    elif not wanted and is_server:
+    elif not wanted and (is_server or AWAITED in tracked.task.service_labels):
         wanted = ALL_PORTS
     await await_any(wanted, tracked.started_at + tracked.first_probe / times.SECOND - time.monotonic())
 

@@ -94,7 +94,7 @@ _ROWS = (
     *_make_internal_rows(Place.SERVICE, 1, "swarm.cluster.registry_login", "swarm.deploy.data"),
     *_make_internal_rows(Place.SERVICE, 4, "swarm.run.of", "swarm.run.stack", "swarm.run.detached"),
     *_make_internal_rows(Place.SERVICE, 7, "swarm.volumes.beside"),
-    *_make_internal_rows(Place.SERVICE, 8, "swarm.deploy.owners"),
+    *_make_internal_rows(Place.SERVICE, 8, "swarm.deploy.owners", "swarm.deploy.awaited"),
     *_make_internal_rows(Place.MOUNT, 1, "swarm.volumes.folder", "swarm.volumes.path", "swarm.volumes.owner"),
     *_make_internal_rows(Place.MOUNT, 5, "swarm.volumes.files", "swarm.volumes.files.order"),
     *_make_internal_rows(Place.CONTAINER, 1, "swarm.agent.dns"),

@@ -10,6 +10,7 @@ from ...resources.service import IMAGE, PLATFORMS, REFERENCES, force, reference_
 from ...resources.service_values import image_name
 from ...resources.stack import PAUSED, full_params
 from ...rules.job_labels import CRON, ON_DEMAND
+from ...rules.programs import AWAITED, NOTES_LEVEL
 from ...rules.values import SECOND
 from .. import progress
 from ..changes import DeclareService, Repeat
@@ -50,9 +51,19 @@ def plan_service(
         return None
     if state.level >= LEVEL:
         params["labels"].setdefault(COMPOSE_LABEL, "true")
-    if params["mode"].endswith("-job") or read(params, "update_config.monitor") is not None:
+    if params["mode"].endswith("-job"):
         return _declare_service(short, params, repeat, state, is_old_job)
-    return _declare_with_monitor(short, params, repeat, state)
+
+    def declare(is_awaited: bool) -> DeclareService | None:
+        labelled = {**params, "labels": params["labels"] | ({AWAITED: "true"} if is_awaited else {})}
+        if read(params, "update_config.monitor") is not None:
+            return _declare_service(short, labelled, repeat, state, is_old_job=False)
+        return _declare_with_monitor(short, labelled, repeat, state)
+
+    conditions = {step["after"].get(short) for step in (desired.whole or desired).steps.values()}
+    is_awaited = "healthy" in conditions and state.level >= NOTES_LEVEL
+    change = declare(AWAITED in present)  # that label alone changes no service
+    return declare(is_awaited) if change and is_awaited != (AWAITED in present) else change
 
 
 def _declare_with_monitor(short: str, params: Json, repeat: Repeat | None, state: State) -> DeclareService | None:

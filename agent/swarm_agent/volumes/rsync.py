@@ -88,10 +88,19 @@ async def send(tunnel: Tunnel, data: Path, run: Run) -> Outcome:
         async with programs.started("rsync", *arguments, stdin=run.stdin, pass_fds=[theirs.fileno()]) as outcome:
             theirs.close()
             await until_readable(ours)
-            streams = socket.recv_fds(ours, 1, 2)[1]
-            if len(streams) != 2:
+            streams = socket.recv_fds(ours, 1, 3)[1]
+            if len(streams) != 3:
                 raise ConnectionError(f"rsync did not start: {failure(await outcome, final=True)}")
-            await tunnel.carry(*streams)
+            output, input_, lifeline = streams
+            try:
+                await until_readable(lifeline)
+            except BaseException:
+                os.close(output)
+                os.close(input_)
+                raise
+            finally:
+                os.close(lifeline)
+            await tunnel.carry(output, input_)
             return await asyncio.shield(outcome)
 
 

@@ -100,8 +100,9 @@ def _describe_text(short: str, text: _Text, lost: list[str], missing: list[str])
     old = f"Compose's network {join_names(lost)}" if lost else "the range of Compose's networks"
     fact = f"{text.description} of service {short} has addresses in {old}, but the stack's are in {join_names(missing)}"
     remedy = (
-        f"If it says whom to trust, add {', '.join(missing)}. To trust less, give the network a subnet under `ipam`, "
-        "and add that. If it names a container, use the service's name."
+        f"If it says whom to trust, add {', '.join(missing)}. If other machines are in that range too, give the "
+        "network a small subnet under `ipam`, and add only that; IPv6 clients can appear with a host's address. If it "
+        "names a container, use the service's name."
     )
     return Finding(SUBNET, text.subject, fact, remedy)
 

@@ -1,6 +1,7 @@
 """A command that has had a task killed says so: the commands against the agent's API."""
 
 import asyncio
+from unittest.mock import Mock
 
 import pytest
 from msgspec.structs import replace
@@ -9,7 +10,11 @@ from swarm_agent.model.objects import Node, ObservedEnd, Task, TaskStatus
 from swarm_agent.model.specs import ContainerSpec, TaskSpec
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import SECOND
+from swarm_client.api.client import Client
+from swarm_client.deploy.desired import Desired, Options
 from swarm_client.deploy.rollout.applying import Applier
+from swarm_client.deploy.run import Deployment
+from swarm_client.rules.findings import Consent
 
 from .test_history import shop  # noqa: F401
 
@@ -52,6 +57,14 @@ async def test_each_command_names_the_service_once(shop, monkeypatch, command):
     stop_a_task_with_the_next_change(shop, monkeypatch)
     assert (await shop(command)).count("a task of shop_web was killed, because it did not exit within 10 s") == 1
     assert "killed" not in await shop.deploy(4)
+
+
+async def test_the_removal_of_a_stack_by_its_module_names_the_service(shop, monkeypatch):
+    await shop.deploy(1)
+    stop_a_task_with_the_next_change(shop, monkeypatch)
+    removal = Deployment(Client(str(shop.door.path)), Desired("shop", stack_file=True), Options(prune=True), Consent())
+    await asyncio.to_thread(removal.remove_stack, Mock())
+    assert "a task of shop_web was killed" in "".join(removal.outcome.warnings)
 
 
 @pytest.mark.parametrize("other", [{"stack": "blog"}, {"grace": 0}])

@@ -339,7 +339,10 @@ class Deployment:
         """Remove the stack and its history. `desired` is an empty stack file, and the options prune."""
         with hold_lock(self._client, self._desired.name, self._options.timeout, frontend.show_lock_holder) as lock:
             state, plan = self._make_checked_plan()
+            kills = KillWatch(self._client)
             self._submit_changes(plan, lock)
+            if plan.changes and self._options.wait:
+                self.outcome.warnings += kills.list_warnings(state.stack)
             if state.history or (plan.changes and state.level >= logs.LEVEL):
                 history.delete_history(self._client, state.stack)
             if state.history and state.level >= EXPIRY_LEVEL and list_variables(self._client, state.stack):

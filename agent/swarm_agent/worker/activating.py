@@ -100,7 +100,8 @@ async def _await_port_behind_check(tracked: TrackedTask, view: ContainerView, ro
     wanted: Collection[int] = {port.target for port in row.ports if port.protocol == "tcp"}
     if program is not None and program.ports and program.ports[0] in view.exposed:
         if is_server:  # its settings may choose another port
-            await await_any(set(ALL_PORTS).difference(program.peer_ports), LAST_START)
+            of_clients = set(view.exposed) - set(program.peer_ports)
+            await await_any(of_clients if program.peer_ports else ALL_PORTS, LAST_START)
         wanted = {program.ports[0]} if program.ports[0] in wanted or not wanted else wanted
     elif not wanted and (is_server or AWAITED in tracked.task.service_labels):
         wanted = ALL_PORTS

@@ -29,7 +29,7 @@ class Program:
     """`words` are those of its images' names. The first is its value for the label, and the first of its TCP `ports`
     is the one for its clients. `folders` hold its data, unless the variable `folder_variable` names another.
 
-    `peer_ports` serve only the program's own cluster, and open long before the others.
+    `peer_ports` are exposed only for the program's own cluster. They and other ports open long before the clients'.
     `named_folders` are the paths in a volume that end with the host name under which the program has filed its data.
     `servers` are the names of its process, for an image that initialises only an empty data folder."""
 

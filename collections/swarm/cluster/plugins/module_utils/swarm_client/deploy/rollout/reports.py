@@ -82,17 +82,22 @@ def describe_failure(client: Client, service: Json, earlier: frozenset[str], che
         f"task {task['ID'][:12]}{where}: {'it failed the answer check' if suspects and not status.get('Err') else fact}"
     ]
     if not (container := read(status, "ContainerStatus.ContainerID")):
-        # Its host may refuse it because of what its predecessor has left, such as half a database.
-        is_refused = status["State"] == "rejected"
-        crashed = [it for it in tasks if it["Status"]["State"] == "failed" and it["Spec"] == task["Spec"]]
-        log = _read_log(client, max(crashed, key=lambda it: it["CreatedAt"])) if crashed and is_refused else []
-        return [*lines, *(["the last log lines of the task before it:"] if log else []), *(f"  {it}" for it in log)]
+        return lines + _quote_first_crash(client, task, tasks)
     if "memory" in (read(status, "End.Cause") or ""):  # neither the error nor the log shows that
         stack = (read(service, "Spec.Labels") or {}).get("com.docker.stack.namespace", "")
         lines += [f"it {cause}"] if (cause := read_causes(client, stack).get(task["ID"])) else []
     lines += [] if is_setting_up(task) else _describe_health_check(client, container)
     log = _read_log(client, task)
-    return [*lines, *(["its last log lines:"] if log else []), *(f"  {line}" for line in log)]
+    if not log:
+        return lines + _quote_first_crash(client, task, tasks)
+    return [*lines, "its last log lines:", *(f"  {line}" for line in log)]
+
+
+def _quote_first_crash(client: Client, task: Json, tasks: list[Json]) -> list[str]:
+    """A host may refuse to start a task because of what an earlier one has left, such as half a database."""
+    crashed = [it for it in tasks if it["Status"]["State"] == "failed" and it["Spec"] == task["Spec"] and it != task]
+    log = _read_log(client, min(crashed, key=lambda it: it["CreatedAt"])) if crashed else []
+    return ["the last log lines of an earlier task:", *(f"  {line}" for line in log)] if log else []
 
 
 def quote_running_tasks(client: Client, tasks: dict[str, list[Json]]) -> list[str]:

@@ -12,7 +12,7 @@ import contextlib
 import hashlib
 import os
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
@@ -51,6 +51,13 @@ class DataPlace:
     folder: Path | None = None
     is_new: bool = False  # the engine will create the volume
     subpath: str = ""
+
+    def narrow(self, path: str) -> DataPlace:
+        """Return the part of the place that the container sees at a path inside of it."""
+        if (below := os.path.relpath(path, self.target)) == ".":
+            return self
+        folder = self.folder / below if self.folder else None
+        return replace(self, target=path, folder=folder, subpath=os.path.join(self.subpath, below))
 
     def may_have_files(self) -> bool:
         """Return False if the folder is known to have no regular file, apart from hidden ones. Blocking."""

@@ -50,7 +50,7 @@ def plan_setup(task: Task, image: Mapping[str, Any], places: Sequence[DataPlace]
     variables = dict(entry.partition("=")[::2] for entry in (*(image.get("Env") or ()), *spec.env))
     if folder := variables.get(program.folder_variable):
         around = [place for place in places if is_inside(clean_path(folder), place.target)]
-        own = sorted(around, key=lambda place: len(place.target))[-1:]
+        own = [it.narrow(clean_path(folder)) for it in sorted(around, key=lambda place: len(place.target))[-1:]]
     else:
         own = [place for place in places if any(is_inside(place.target, it) for it in program.folders)]
         own = own or (list(places) if is_certain else [])
@@ -61,7 +61,7 @@ def plan_setup(task: Task, image: Mapping[str, Any], places: Sequence[DataPlace]
 
 def describe_half_setup(task: Task, places: Sequence[DataPlace], hostname: str) -> str:
     """Say that the data is incomplete, and how to go on."""
-    deletions = [_advise_deletion(task, place, hostname) for place in places]
+    deletions = [_advise_deletion(place, hostname) for place in places]
     return (
         f"the first start has not finished initialising {', '.join(place.source for place in places)}, and a second "
         f"start would skip the rest; see `swarm logs {name_service(task)}`. To start afresh: fix the cause, "
@@ -71,14 +71,8 @@ def describe_half_setup(task: Task, places: Sequence[DataPlace], hostname: str) 
     )
 
 
-def _advise_deletion(task: Task, place: DataPlace, hostname: str) -> str:
+def _advise_deletion(place: DataPlace, hostname: str) -> str:
     """Name only the program's own folder, because the rest of a volume or host path may be another service's."""
-    program = find_program(task)
-    variables = dict(entry.partition("=")[::2] for entry in task.spec.container.env)
-    chosen = clean_path(variables.get(program.folder_variable, "/")) if program else "/"
-    below = posixpath.relpath(chosen, place.target) if is_inside(chosen, place.target) else "."
     if place.source.startswith("/"):
-        return f"empty {Path(place.source, below)} on {hostname}"
-    if place.folder is not None and place.folder / below != place.root:
-        return f"empty {place.folder / below} on {hostname}"
-    return f"`swarm volume rm {place.source}`"
+        return f"empty {Path(place.source, place.subpath)} on {hostname}"
+    return f"empty {place.folder} on {hostname}" if place.subpath else f"`swarm volume rm {place.source}`"

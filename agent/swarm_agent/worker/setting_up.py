@@ -15,6 +15,7 @@ import msgspec
 
 from swarm_agent.model.states import TaskState
 from swarm_agent.volumes.errors import VolumeError
+from swarm_client.rules.folders import is_inside
 from swarm_client.rules.programs import SETTING_UP
 
 from . import host_names, sockets
@@ -48,7 +49,8 @@ async def review_data(tracked: TrackedTask, body: dict[str, Any], image: dict[st
     setup = plan_setup(task, image, places)
     tracked.setup = setup if setup and not await _have_files(setup.places) else None
     if setup and not tracked.setup:
-        marked = [place for place, note in zip(places, notes, strict=True) if note and note.is_half_set_up]
+        sources = {place.source for place, note in zip(places, notes, strict=True) if note and note.is_half_set_up}
+        marked = [place for place in setup.places if place.source in sources]
         if marked and task.desired_state is TaskState.READY:  # its predecessor may still finish
             tracked.setup = setup
         elif marked:
@@ -62,20 +64,25 @@ async def note_start(tracked: TrackedTask, hostname: str) -> None:
     task, notes = tracked.task, tracked.host.notes
     places = await locate_data(tracked.host.engine, task)
     name: dict[str, Any] = {"hostname": hostname} if host_names.needs_name(task) else {}
-    targets = {place.target for place in tracked.setup.places} if tracked.setup else set()
-    own = tuple(place for place in places if place.target in targets)
+    own = tuple(_find_again(it, places) for it in (tracked.setup.places if tracked.setup else ()))
     # A task that was prepared in advance may find the data of its predecessor.
     if tracked.setup and await _have_files(own):
         tracked.setup = None
         if any(note and note.is_half_set_up for note in await notes.read(name_note(task), own)):
             raise VolumeError(describe_half_setup(task, own, tracked.host.hostname))
-    marked = own if tracked.setup and tracked.setup.is_certain else ()
+    marked = {place.source for place in own} if tracked.setup and tracked.setup.is_certain else set()
     try:
         for place in places:
-            await notes.change(name_note(task), [place], is_half_set_up=place in marked, **name)
+            await notes.change(name_note(task), [place], is_half_set_up=place.source in marked, **name)
     except OSError as error:  # a full disk must not keep a task from starting
         log.warning("task %s: cannot note its start beside its data: %s", task.id, error)
     tracked.setup = replace(tracked.setup, places=own, is_noted=bool(marked)) if tracked.setup else None
+
+
+def _find_again(part: DataPlace, places: Sequence[DataPlace]) -> DataPlace:
+    """Return a part of a place as it is now, when the engine has created its volume."""
+    around = [place for place in places if is_inside(part.target, place.target)]
+    return max(around, key=lambda place: len(place.target)).narrow(part.target)
 
 
 async def adopt_notes(tracked: TrackedTask, view: ContainerView) -> None:

@@ -106,7 +106,7 @@ def test_only_regular_files_count_as_data(tmp_path):
     [
         ({}, POSTGRES, ((DATA,), True)),
         ({"args": ["-c", "fsync=off"]}, POSTGRES, ((DATA,), True)),
-        ({"env": ["PGDATA=/backups/own"]}, POSTGRES, ((BACKUPS,), True)),
+        ({"env": ["PGDATA=/backups/own"]}, POSTGRES, ((DataPlace("backups", "/backups/own", subpath="own"),), True)),
         ({"command": ["sh"], "args": ["-c", "pg_dump -h postgres"]}, POSTGRES, ((DATA,), False)),
         ({"image": "postgres-backup", "args": ["--daily"]}, {"Cmd": ["backup"]}, ((DATA,), False)),
         ({"image": "mysql-backup", "args": ["--daily"]}, {"Cmd": ["backup"]}, None),
@@ -123,11 +123,20 @@ def test_only_a_servers_data_folder_is_initialised(container, image, expected):
     ("place", "variables", "advice"),
     [
         (DataPlace("data", "/pg", Path("/v"), Path("/v")), ["PGDATA=/pg/"], "`swarm volume rm data`"),
-        (DataPlace("data", "/pg", Path("/v"), Path("/v/db")), [], "empty /v/db on one"),
+        (DataPlace("data", "/pg", Path("/v"), Path("/v/db"), subpath="db"), [], "empty /v/db on one"),
         (DataPlace("data", "/pg", Path("/v"), Path("/v")), ["PGDATA=/pg/17"], "empty /v/17 on one"),
         (DataPlace("/srv", "/pg"), ["PGDATA=/pg/17"], "empty /srv/17 on one"),
         (DataPlace("/srv/db", "/pg"), [], "empty /srv/db on one"),
     ],
 )
 def test_the_advice_deletes_only_the_folder_of_the_database(place, variables, advice):
-    assert f"exists, {advice}, and deploy" in describe_half_setup(task_of(env=variables), [place], "one")
+    task = task_of(env=variables)
+    setup = plan_setup(task, {"Cmd": ["postgres"]}, [place])
+    assert f"exists, {advice}, and deploy" in describe_half_setup(task, setup.places, "one")
+
+
+def test_files_beside_the_folder_of_the_database_hide_no_initialisation(tmp_path):
+    shared = volume(tmp_path / "data")
+    (shared.folder / "upload").write_text("x")
+    [own] = plan_setup(task_of(env=["PGDATA=/data/pg"]), POSTGRES, [shared]).places
+    assert shared.may_have_files() and not own.may_have_files()

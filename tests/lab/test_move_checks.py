@@ -64,6 +64,7 @@ services:
     <<: *base
     entrypoint: sleep 3d
     links: ["plain:linked"]
+    secrets: [password]
     healthcheck: {interval: 7s}
     deploy: {replicas: 2, resources: {limits: {cpus: "0.1", memory: 32M, pids: 20}}}
   localtime: {<<: *base, volumes: ["/etc/localtime:/etc/localtime:ro", "./conf:/conf:ro", "./motd:/motd:ro"]}
@@ -142,7 +143,7 @@ def test_the_projects_own_file_gives_no_finding_and_another_one_names_each_setti
         *(f"move-setting:of-the-host.{key}" for key in ("network_mode", "pid", "ipc", "healthcheck")),
         *(f"move-setting:privileged.{key}" for key in ("network_mode", "privileged", "cpus")),
         *(f"move-setting:many.{key}" for key in ("entrypoint", "command", "healthcheck", "replicas")),
-        *(f"move-setting:many.{key}" for key in ("cpus", "mem_limit", "pids_limit")),
+        *(f"move-setting:many.{key}" for key in ("cpus", "mem_limit", "pids_limit", "secrets")),
         "move-setting:plain.state",
         *(f"move-file:plain:{it}" for it in ("/run/secrets/password", "/inline")),
         *(f"move-file:{it}" for it in ("localtime:/motd", "nested:/conf/a", "relative:/etc/relative")),

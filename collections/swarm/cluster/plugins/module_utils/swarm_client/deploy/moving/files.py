@@ -18,7 +18,7 @@ from ...api.client import Client, join_path
 from ...api.errors import ApiError, Kind
 from ...rules.file_owners import narrow_by_folders
 from ...rules.folders import is_inside
-from .project import Container, Files, Permissions, name_source
+from .project import SECRETS, Container, Files, Permissions, name_source
 
 _LARGEST_ARCHIVE = 5 << 20  # bytes; more than any folder that travels as configs
 
@@ -58,7 +58,16 @@ def add_files(client: Client, stack: str, container: Container, targets: Collect
             unread |= {} if error.status == 404 else {target: error.reason}
         except _Unreadable as error:
             unread[target] = str(error)
-    return replace(container, files=files, permissions=permissions, unread=unread)
+    secrets = _list_written_secrets(client, container)
+    return replace(container, files=files, permissions=permissions, unread=unread, written_secrets=secrets)
+
+
+def _list_written_secrets(client: Client, container: Container) -> tuple[str, ...]:
+    try:
+        files, _permissions = _read_from_engine(client, container, SECRETS)
+    except (ApiError, _Unreadable):  # most containers lack the folder
+        return ()
+    return tuple(list_unmounted(container, files))
 
 
 def _read_from_engine(client: Client, container: Container, target: str) -> tuple[Files, Permissions]:

@@ -13,6 +13,7 @@ PROJECT = "com.docker.compose.project"
 _NEVER = "0001-"  # how the start time of a new container begins
 Files = dict[str, bytes]
 """The contents of files, by their paths in a container."""
+SECRETS = "/run/secrets"
 Permissions = dict[str, tuple[int, int, int]]
 """The uid, gid and mode of files, by their paths in a container."""
 
@@ -25,6 +26,7 @@ class Container:
     image: Json = field(default_factory=dict, repr=False)
     files: dict[str, Files] = field(default_factory=dict, repr=False)
     permissions: Permissions = field(default_factory=dict, repr=False)  # of those files
+    written_secrets: tuple[str, ...] = ()  # the paths of those that Compose has written into it, without a mount
     unread: dict[str, str] = field(default_factory=dict)  # by target: why `files` lacks a mount
 
     def read_label(self, name: str) -> str:

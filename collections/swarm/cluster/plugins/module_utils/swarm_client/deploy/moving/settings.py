@@ -18,10 +18,9 @@ from ...resources.service_values import capabilities
 from ...rules.folders import clean_path, is_inside
 from ...rules.values import SECOND
 from ..desired import BRACES
-from .project import Container, Project, name_source
+from .project import SECRETS, Container, Project, name_source
 
 _GRACE_SECONDS, _SHM_BYTES = 10, 64 << 20  # the engine's defaults
-_SECRETS = "/run/secrets"
 _SHORT_ID = re.compile(r"[0-9a-f]{12}")
 _GIVEN_DNS = "swarm.agent.dns"  # the label with the servers that the agent gives a container on a cluster network
 _HEALTH_FIELDS = ("Test", "Interval", "Timeout", "StartPeriod", "StartInterval", "Retries")
@@ -203,8 +202,9 @@ def _read_aliases(pair: _Pair) -> Values:
 
 def _read_secrets(pair: _Pair) -> Values:
     """Only a lost one counts. checks.py compares the contents."""
-    old = {it["Destination"] for it in pair.container.mounts if is_inside(it["Destination"], _SECRETS)}
-    new = {posixpath.join(_SECRETS, it["File"]["Name"]) for it in pair.task("Secrets") or ()}
+    old = {it["Destination"] for it in pair.container.mounts if is_inside(it["Destination"], SECRETS)}
+    old.update(pair.container.written_secrets)
+    new = {posixpath.join(SECRETS, it["File"]["Name"]) for it in pair.task("Secrets") or ()}
     new |= {it["target"] for it in (*pair.given["configs"], *pair.given["mounts"])}
     return old, {it for it in old if any(is_inside(target, it) for target in new)}
 

@@ -80,7 +80,7 @@ def test_ps_and_logs_cover_all_hosts_and_follow_a_restart(shop):
         after = [following.stdout.readline() for _ in lines]
         os.killpg(following.pid, signal.SIGINT)
         assert (following.stdout.read(), following.stderr.read(), following.wait()) == ("", "", 130)
-    assert len({line for line in before + after if "| started" in line}) == 6
+    assert len({line for line in before + after if "| started" in line}) == 5  # db has data, and keeps its name
     assert len(shop.type("swarm ps -aq").split()) == 6 and "no changes" in shop.deploy()
 
 

@@ -239,12 +239,12 @@ def _compare_merged_folders(desired: Desired, state: State, data: DataPlan) -> I
         if not added:
             continue
         mounts = ((short, mount) for short, given in desired.services.items() for mount in given["mounts"])
-        subject = next(f"{short}:{mount['target']}" for short, mount in mounts if mount.get("source") == volume)
+        subjects = [f"{short}:{mount['target']}" for short, mount in mounts if mount.get("source") == volume]
         fact = (
             f"the stack would get {format_paths(folder['path'], added, MOST_NAMED)} from this machine, which the "
             f"server's {data.copies[volume]} does not have"
         )
-        yield Finding(FILE, subject, fact, "If they are old data, remove them from your project.")
+        yield Finding(FILE, subjects[0], fact, "If they are old data, remove them from your project.")
 
 
 def check_room(project: Project, measured: Sequence[Json]) -> Iterator[Finding]:

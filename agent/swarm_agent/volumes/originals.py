@@ -54,7 +54,7 @@ async def open_original(
 
 
 async def read_engine_defaults(engine: EngineHttp, stack: str) -> dict[str, Any]:
-    """Return the HostConfig of a container that sets no limits. Only that shows the engine's. Raises EngineError."""
+    """Return the HostConfig of a container that sets no limits, which shows the defaults. Raises EngineError."""
     name = f"{COPY}defaults-{hashlib.sha256(stack.encode()).hexdigest()[:16]}"
     await _remove_viewer(engine, name, name)
     await require_empty_image(engine, name)

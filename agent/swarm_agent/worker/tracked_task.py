@@ -198,7 +198,7 @@ class TrackedTask:
                 end=self._observe_end(decision),
                 start=self.listeners.record or self.status.start,
             )
-        if decision.message == SETTING_UP and self.view is not None:  # with its process, its dependents would start
+        if decision.message == SETTING_UP and self.view is not None:  # a reported pid would start the dependents
             status = msgspec.structs.replace(status, container_status=ContainerStatus(container_id=self.view.id))
         self.status = status
         if decision.state.rank >= TaskState.RUNNING.rank:

@@ -31,7 +31,7 @@ from .deployed import collect_specs, parse_dependencies, plan_restart, read_depl
 from .desired import Desired
 from .graphs import collect_reachable
 from .kept import as_deployed
-from .plan.staying import find_newly_guarded, find_staying
+from .plan.staying import INITIALISING, find_newly_guarded, find_staying
 from .rollback import find_newer_jobs, plan_rollback
 from .state import State
 
@@ -100,7 +100,7 @@ class FailedRelease:
         report = _describe_return(state, plan, unchanged, reasons)
         if leftovers := [name for name in _list_other_images(former, kept) if name not in reasons]:
             report.append(f"still on another image than deployment {good.number}: {', '.join(leftovers)}")
-        if reasons or leftovers:
+        if (reasons or leftovers) and INITIALISING not in reasons.values():  # a rollback would cut the import short
             report.append(f"`swarm rollback {good.number}` returns these services too.")
         if old and (migrations := [it for it in find_newer_jobs(former, state) if it not in self.plan.smoke_tests]):
             report.append(describe_new_schema(migrations, old))

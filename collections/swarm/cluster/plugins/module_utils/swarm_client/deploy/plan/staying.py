@@ -13,6 +13,8 @@ from ..data import stores
 from ..state import State
 from ..traffic.guards import only_adds_guards
 
+INITIALISING = "it is still initialising its data"
+
 
 def find_staying(
     state: State, former: dict[str, Json], actions: Mapping[str, str], built: Mapping[str, str]
@@ -29,7 +31,7 @@ def find_staying(
         if action in ("pause", "continue"):
             reasons[name] = f"its failure_action is {action}"
         elif any(map(progress.is_setting_up, state.list_tasks(service))):
-            reasons[name] = "it is still initialising its data"
+            reasons[name] = INITIALISING
         elif not action and not progress.runs_once(service) and (source := _find_reopened_data(spec, former, state)):
             reason = f"its new image may have converted the data in {source}"
             if stores.is_database(spec, built.get(name, "")):

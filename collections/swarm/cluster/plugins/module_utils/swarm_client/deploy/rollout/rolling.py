@@ -159,7 +159,7 @@ class Rollout:
                     late = min(unready, key=lambda short: seen[short].state != WORKING)
                     cause = f"not ready after {self._options.timeout} s; {seen[late].text}"
                     if any(map(progress.is_setting_up, self._tasks.get(late, ()))):
-                        cause += ". That goes on; deploy again to wait for it, with a longer timeout"
+                        cause += ". The initialisation continues; to wait for it, deploy again with a longer timeout"
                     raise self._make_failure(late, cause)
                 if not any(self._may_begin(short) for short in self._due if short not in self._watches):
                     time.sleep(POLL)

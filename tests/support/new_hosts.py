@@ -4,7 +4,7 @@ By default three hosts start from the snapshot. The arguments of the file's mark
 
     pytestmark = pytest.mark.lab(installed=False)       # empty hosts, for a test of the installation
 
-LAB_ENGINE chooses the engine for files that name none, and LAB_STORE the image store. With KEEP=1 the hosts stay.
+engine_choice.py chooses the engine and the image store. With KEEP=1 the hosts stay.
 After a failure, their logs are in tests/output/.
 """
 
@@ -19,11 +19,11 @@ from pathlib import Path
 import jinja2
 import pytest
 from ansible_collections.swarm.lab.plugins.module_utils import engine as machine_engine
-from ansible_collections.swarm.lab.plugins.module_utils import hosts, image
-from ansible_collections.swarm.lab.plugins.module_utils.releases import BARE, NEWEST
+from ansible_collections.swarm.lab.plugins.module_utils import engine_folder, hosts, image
 from ansible_collections.swarm.lab.plugins.module_utils.state import Home
 
 from tests.support import registry, snapshot
+from tests.support.engine_choice import choose_engine
 from tests.support.labkit import ROOT, Lab, run
 
 ROLE = ROOT / "roles" / "lab"
@@ -56,9 +56,8 @@ def new_lab(
     With `installed`, they run the engine and the agent of this checkout, and have the tiny images.
     """
     home = Home(ROOT)
-    engine = engine or os.environ.get("LAB_ENGINE") or NEWEST
-    has_containerd_store = engine in (NEWEST, BARE)
-    store = (os.environ.get("LAB_STORE") or store or "containerd") if has_containerd_store else "classic"
+    choice = choose_engine(engine, store)
+    engine, store = choice.engine, choice.store
     try:
         with _building(home, engine):
             base = _host_image(home, engine)
@@ -98,7 +97,9 @@ def _building(home: Home, engine: str) -> Iterator[None]:
 
 def _host_image(home: Home, engine: str) -> str:
     """Return the tag of the image of empty hosts. If necessary, the role installs programs and builds the image."""
-    recipe = image.recipe_of({"source": ROLE / "files" / "host-image", "engine": engine, "mirrors": []})
+    folder = os.environ.get(engine_folder.VARIABLE, "")
+    source = ROLE / "files" / "host-image"
+    recipe = image.recipe_of({"source": source, "engine": engine, "engine_folder": folder, "mirrors": []})
     if not (machine_engine.answers() and image.present(recipe)):
         role = ("-m", "ansible.builtin.include_role", "-a", "name=lab tasks_from=container_image")
         run([str(ROOT / ".venv/bin/ansible"), "localhost", *role, "-e", f"lab_engine={engine}"], cwd=ROOT, timeout=1800)

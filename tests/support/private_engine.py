@@ -1,8 +1,8 @@
 """A private dockerd for tests, isolated by its own data directory, socket and network namespace.
 
 Tests can kill and restart it, which the worker must survive. As on real hosts, containerd is a separate process that
-outlives dockerd. The only image is built from this machine's `sh`, a few tools and their libraries, so it needs no
-registry and no download.
+outlives dockerd. The programs and the image store are those of the lab's hosts (engine_choice.py). The only image is
+built from this machine's `sh`, a few tools and their libraries, so it needs no registry.
 """
 
 from __future__ import annotations
@@ -19,6 +19,9 @@ import tempfile
 import uuid
 from pathlib import Path
 
+from ansible_collections.swarm.lab.plugins.module_utils.stores import store_flag
+
+from tests.support.engine_choice import choose_engine
 from tests.support.waiting import eventually
 
 TOOLS = ("perl", "sh", "sleep", "cat", "ls", "stat", "id", "env", "touch", "rm", "test", "hostname")
@@ -29,14 +32,18 @@ def missing() -> str:
     """Why no engine can be started here; empty when one can."""
     if os.geteuid() != 0:
         return "needs root to start an engine"
-    absent = [tool for tool in ("dockerd", "containerd", "docker", "ip", "nsenter") if shutil.which(tool) is None]
+    absent = [tool for tool in ("runc", "docker", "ip", "nsenter") if shutil.which(tool) is None]
     return f"needs {', '.join(absent)}" if absent else ""
 
 
 class PrivateEngine:
-    """Call `start`, `stop` and `kill` any number of times, then `close`."""
+    """Call `start`, `stop` and `kill` any number of times, then `close`. The next start uses `store`."""
 
-    def __init__(self) -> None:
+    def __init__(self, store: str = "") -> None:
+        self.choice = choose_engine()
+        self.store = store or self.choice.store
+        places = [*map(str, self.choice.fetch_programs()), os.environ["PATH"]]
+        self._environment = {**os.environ, "PATH": os.pathsep.join(places)}
         # Not pytest's tmp_path: containerd's socket path below it would exceed 108 characters.
         self.folder = Path(tempfile.mkdtemp(prefix="eng", dir="/tmp"))
         self.socket = self.folder / "d.sock"
@@ -54,16 +61,19 @@ class PrivateEngine:
             f'disabled_plugins = ["io.containerd.grpc.v1.cri"]\n[grpc]\naddress = "{self.folder}/c.sock"\n'
         )
         return subprocess.Popen(
-            ["containerd", "--config", str(config)], stdout=self._log, stderr=self._log, start_new_session=True
-        )
+            ["containerd", "--config", str(config)],
+            stdout=self._log, stderr=self._log, env=self._environment, start_new_session=True,
+        )  # fmt: skip
 
     def start(self, *options: str) -> None:
         (self.folder / "d.pid").unlink(missing_ok=True)  # a killed daemon leaves it
+        if self.choice.has_both_stores:
+            options = (store_flag(self.store), *options)
         self._process = subprocess.Popen(
             ["nsenter", f"--net=/run/netns/{self.namespace}", "dockerd", "--data-root", str(self.folder / "data"),
              "--exec-root", str(self.folder / "exec"), "--pidfile", str(self.folder / "d.pid"),
              "--containerd", str(self.folder / "c.sock"), "-H", f"unix://{self.socket}", *options],
-            stdout=self._log, stderr=self._log, start_new_session=True,
+            stdout=self._log, stderr=self._log, env=self._environment, start_new_session=True,
         )  # fmt: skip
         eventually(self._answers, every=0.05)
 

@@ -21,6 +21,9 @@ lab_subnet: ""
 # If only `lab_suite` is set, to bookworm or trixie, the hosts get the engine of that Debian release.
 lab_engine: "{{ {'bookworm': '20.10', 'trixie': '26.1'}[lab_suite] if lab_suite is defined else '28.5' }}"
 
+# A folder of engine programs, laid out as in Docker's static archive. Container hosts run them in place of engine 28.5.
+lab_engine_folder: "{{ lookup('ansible.builtin.env', 'LAB_ENGINE_FOLDER') }}"
+
 # The image store of container hosts: containerd, as in Docker 29, or classic. Older engines get the classic one.
 lab_image_store: >-
   {{ 'classic' if lab_engine | string in ['20.10', '26.1']

@@ -43,6 +43,11 @@ argument_specs:
         description: Debian release of the hosts. They get the engine of that release, unless O(lab_engine) is set.
         type: str
         choices: [bookworm, trixie]
+      lab_engine_folder:
+        description:
+          - A folder of engine programs, laid out as in Docker's static archive. Container hosts run them in place of the
+            newest O(lab_engine). The default is C(LAB_ENGINE_FOLDER) from the environment.
+        type: str
       lab_image_store:
         description:
           - Image store of the engines of container hosts. With the newest engine, the default is C(LAB_STORE) from the

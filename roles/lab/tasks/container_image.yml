@@ -19,5 +19,6 @@
     root: "{{ lab_root }}"
     source: "{{ role_path }}/files/host-image"
     engine: "{{ lab_engine }}"
+    engine_folder: "{{ lab_engine_folder }}"
     mirrors: "{{ lab_mirrors }}"
   register: lab_host_image

@@ -35,6 +35,7 @@ from swarm_client.project.building import Building
 from tests.support import private_engine, programs
 from tests.support.buildx import configure_buildx
 from tests.support.debian_files import archive_of
+from tests.support.engine_choice import choose_engine
 from tests.support.labkit import ROOT
 from tests.support.waiting import until
 from tests.unit.api.keyed_kit import API, open_keyed, service
@@ -50,11 +51,11 @@ def engines():
     started = {}
 
     def engine(store, role):
-        if store == "containerd" and int(subprocess.check_output(["dockerd", "--version"]).split()[2][:2]) < 28:
-            pytest.skip("this machine's engine has no complete containerd image store")
+        if store == "containerd" and not choose_engine().has_both_stores:
+            pytest.skip("this engine has no complete containerd image store")
         if (store, role) not in started:
-            started[store, role] = new = private_engine.PrivateEngine()
-            new.start("--bridge=none", *(["--feature=containerd-snapshotter=true"] if store == "containerd" else []))
+            started[store, role] = new = private_engine.PrivateEngine(store)
+            new.start("--bridge=none")
         return started[store, role]
 
     yield engine

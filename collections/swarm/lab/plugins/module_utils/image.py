@@ -10,13 +10,14 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
 from .command import run
 from .engine import docker, docker_attempt
-from .releases import ARM, BARE, ENGINES, OFFERED, RELEASES, SUITES, Release
+from .engine_folder import EngineFolder, open_folder
+from .releases import ARM, BARE, ENGINES, NEWEST, OFFERED, RELEASES, SUITES, Release
 from .state import Home
 
 REPOSITORY = "swarmlab/host"
@@ -45,13 +46,14 @@ class Recipe:
 
     `source` is the folder with `packages`, `customize`, an optional `setup`, and the files that they install. `base` is
     an optional second folder whose packages and files are also used. `engine` is a key of RELEASES. A bare image
-    uses only the files of its base.
+    uses only the files of its base. The programs of `folder` replace those of the engine's packages.
     """
 
     source: Path
     engine: str
     mirrors: tuple[str, ...] = ()
     base: Path | None = None
+    folder: EngineFolder | None = None
 
     @property
     def folders(self) -> tuple[Path, ...]:
@@ -75,7 +77,8 @@ class Recipe:
 
     @property
     def tag(self) -> str:
-        return f"{REPOSITORY}:{self.fingerprint}"
+        packaged = f"{REPOSITORY}:{self.fingerprint}"
+        return self.folder.tag_on(packaged) if self.folder else packaged
 
 
 # Parameters of the modules that build images. The doc fragment `recipe` describes them.
@@ -93,7 +96,8 @@ def recipe_of(params: Mapping[str, Any], base: Path | None = None) -> Recipe:
     source, mirrors = Path(params["source"]), tuple(params["mirrors"])
     if version == BARE:
         return Recipe(source.with_name("bare-image"), version, mirrors, base=source)
-    return Recipe(source, version, mirrors, base)
+    folder = open_folder(params.get("engine_folder") or "") if version == NEWEST else None
+    return Recipe(source, version, mirrors, base, folder)
 
 
 def engine_of(tag: str) -> str:
@@ -111,6 +115,11 @@ def ensure(home: Home, recipe: Recipe) -> bool:
     """Build and import the image if it is missing. Returns whether it was. A first build takes about a minute."""
     if present(recipe):
         return False
+    if recipe.folder:
+        packaged = replace(recipe, folder=None)
+        ensure(home, packaged)
+        recipe.folder.build_on(packaged.tag)
+        return True
     tarball = home.cache / f"host-{recipe.fingerprint}.tar"
     if not tarball.exists():
         _build(recipe, tarball)

@@ -1,14 +1,19 @@
 """The image store of a host's engine: `containerd`, the default from Docker 29 on, or `classic`.
 
-The lab has no engine 29. A variable in the engine's unit gives an older engine the same default. So daemon.json stays
-as on a rented server, and a test that replaces that file keeps the store.
+A drop-in of the engine's unit chooses a store that is not the engine's default. So daemon.json stays as on a rented
+server, and a test that replaces that file keeps the store. Before 29 the drop-in sets a variable, and from 29 a flag.
 """
 
 from __future__ import annotations
 
 STORES = ("containerd", "classic")
-_DROP_IN = "/etc/systemd/system/docker.service.d/lab-store.conf"
-_SETTING = "[Service]\\nEnvironment=TEST_INTEGRATION_USE_SNAPSHOTTER=1\\n"
+DROP_IN = "/etc/systemd/system/docker.service.d/lab-store.conf"
+_BEFORE_29 = {"containerd": "TEST_INTEGRATION_USE_SNAPSHOTTER=1", "classic": "TEST_INTEGRATION_USE_SNAPSHOTTER="}
+
+
+def store_flag(store: str) -> str:
+    """Return the flag that gives dockerd this store, from version 28 on."""
+    return f"--feature=containerd-snapshotter={'true' if store == 'containerd' else 'false'}"
 
 
 def switch_script(store: str) -> str:
@@ -16,13 +21,17 @@ def switch_script(store: str) -> str:
 
     A running engine loses its containers, because it would no longer see them. Each store keeps its images.
     """
-    if store == "containerd":
-        done, change = f"test -e {_DROP_IN}", f"mkdir -p $(dirname {_DROP_IN}); printf '{_SETTING}' > {_DROP_IN}"
-    else:
-        done, change = f"test ! -e {_DROP_IN}", f"rm {_DROP_IN}"
     return f"""set -e
-if {done}; then exit; fi
-{change}
+major=$(dockerd --version 2>/dev/null | grep -o '[0-9][0-9]*' | head -n 1)
+if [ "${{major:-0}}" -ge 29 ]; then
+    current=containerd setting=DOCKER_OPTS={store_flag(store)}
+else
+    current=classic setting={_BEFORE_29[store]}
+fi
+if grep -qs classic {DROP_IN}; then current=classic; elif [ -e {DROP_IN} ]; then current=containerd; fi
+if [ $current = {store} ]; then exit; fi
+mkdir -p $(dirname {DROP_IN})
+printf '# {store}\\n[Service]\\nEnvironment=%s\\n' $setting > {DROP_IN}
 systemctl daemon-reload
 if systemctl --quiet is-active docker; then
     docker ps --all --quiet | xargs --no-run-if-empty docker rm --force > /dev/null || true

@@ -13,6 +13,12 @@ options:
     description: The checkout that the lab belongs to. The tarball is stored in its cache.
     type: path
     required: true
+  engine_folder:
+    description:
+      - A folder of engine programs, laid out as in Docker's static archive. They replace those of the newest O(engine).
+      - It has no effect on the older engines.
+    type: str
+    default: ""
 author: swarm.cluster contributors (@swarm-cluster)
 """
 
@@ -46,13 +52,14 @@ def main():
     module = AnsibleModule(
         argument_spec={
             "root": {"type": "path", "required": True},
+            "engine_folder": {"type": "str", "default": ""},
             **RECIPE_SPEC,
         },
         required_one_of=[("engine", "suite")],
         supports_check_mode=True,
     )
-    home, recipe = Home(Path(module.params["root"])), recipe_of(module.params)
     try:
+        home, recipe = Home(Path(module.params["root"])), recipe_of(module.params)
         if module.check_mode:
             changed = not (engine.answers() and image.present(recipe))
         else:

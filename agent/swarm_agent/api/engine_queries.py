@@ -15,14 +15,17 @@ import aiohttp
 
 from swarm_agent.network.plan.names import NETWORK_LABEL
 from swarm_agent.node.cluster_node import ClusterNode
-from swarm_agent.system.engine import ANSWER_SECONDS, Connect, EngineHttp
+from swarm_agent.system.engine import ANSWER_SECONDS, Connect, EngineError, EngineHttp
 
 from .message import Response
 from .stand_ins import StandIns
-from .versions import NEWEST, OLDEST, ApiVersion, parse_version, show
+from .versions import NEWEST, OLDEST, ApiVersion, parse_version, raise_version, show, split_version
 
 INFO_TTL = 1.0
 """Seconds for which an /info response is cached. Changes through the engine's own socket show up this late."""
+
+SPOKEN_TTL = 5.0
+"""Seconds until the engine is asked again whether it speaks an API version. Its upgrade takes about as long."""
 
 PING_SECONDS = 5.0
 """Clients ping before each command, also before those that need no engine."""
@@ -54,10 +57,37 @@ class EngineClient(EngineHttp):
         self.stand_ins = StandIns()
         self.is_silent: Callable[[], bool] = lambda: False  # whether the engine fails its check
         self._infos: dict[ApiVersion, tuple[float, dict[str, Any]]] = {}  # each with the time of its request
+        self._spoken: dict[ApiVersion, tuple[float, ApiVersion]] = {}  # for each asked version, with its expiry
         self._changing = 0  # requests in progress that may change /info
 
     @contextlib.asynccontextmanager
-    async def open(self, method: str, *call: Any, **options: Any) -> AsyncIterator[aiohttp.ClientResponse]:
+    async def open(self, method: str, path: str, *call: Any, **options: Any) -> AsyncIterator[aiohttp.ClientResponse]:
+        async with self._open_as_is(method, await self.fit_version(path), *call, **options) as reply:
+            yield reply
+
+    async def fit_version(self, target: str) -> str:
+        """Return a request's path and query with the engine's oldest API version, if its own is older than that."""
+        asked, _ = split_version(target)
+        if asked is None or not OLDEST <= asked < NEWEST:
+            return target
+        expiry, spoken = self._spoken.get(asked, (0.0, asked))
+        if expiry <= time.monotonic():
+            with contextlib.suppress(EngineError):  # the request itself will report that
+                spoken = await self._find_spoken(asked)
+                self._spoken[asked] = time.monotonic() + SPOKEN_TTL, spoken
+        return target if spoken == asked else raise_version(target, spoken)
+
+    async def _find_spoken(self, asked: ApiVersion) -> ApiVersion:
+        """A ping comes first, because the engine runs several programs to answer /version."""
+        async with self._open_as_is("GET", f"/v{show(asked)}/_ping", timeout=PING_SECONDS) as reply:
+            await reply.read()
+        if reply.status != 400:
+            return asked
+        oldest = parse_version((await self.get(dict[str, Any], "/version")).get("MinAPIVersion", ""))
+        return max(asked, oldest or asked)
+
+    @contextlib.asynccontextmanager
+    async def _open_as_is(self, method: str, *call: Any, **options: Any) -> AsyncIterator[aiohttp.ClientResponse]:
         if method == "GET" and options.get("timeout", ANSWER_SECONDS) is not None and self.is_silent():
             options["timeout"] = SILENT_SECONDS
         async with super().open(method, *call, **options) as reply:

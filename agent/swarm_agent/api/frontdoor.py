@@ -125,6 +125,7 @@ class FrontDoor(SocketServer):
         """Hand the connection over to the target's engine, or to the local engine for None. Raises ClusterError."""
         with self._engine.serving(head.method):  # the target node may be this host
             if target is None:
+                head = replace(head, target=await self._engine.fit_version(head.target))
                 await splice(head, reader, writer, await connect(self._engine.socket), self._engine.socket)
             else:
                 head = replace(head, target=target.rewrite(head.target))

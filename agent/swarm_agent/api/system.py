@@ -17,7 +17,7 @@ from swarm_agent.system.engine import EngineGone
 
 from .context import LocalContext
 from .message import Response, error_response, json_response
-from .versions import NEWEST, parse_version, show
+from .versions import NEWEST, OLDEST, parse_version, show
 
 NO_CACHE = {"Cache-Control": "no-cache, no-store, must-revalidate", "Pragma": "no-cache"}
 TWO_MANAGERS = (
@@ -50,14 +50,13 @@ async def version(context: LocalContext) -> Response:
 
 
 def limit_version(answer: dict[str, Any]) -> dict[str, Any]:
-    """Cap the API version in the engine's GET /version response at the newest that the front door supports."""
-    theirs = parse_version(str(answer.get("ApiVersion", "")))
-    if theirs is None or theirs <= NEWEST:
-        return answer
-    answer = {**answer, "ApiVersion": show(NEWEST)}
+    """Give the engine's GET /version response the range of API versions that the front door serves."""
+    limits = {"ApiVersion": NEWEST, "MinAPIVersion": OLDEST}
+    lowered = {key: show(own) for key, own in limits.items() if (parse_version(str(answer.get(key))) or own) > own}
+    answer = {**answer, **lowered}
     for component in answer.get("Components") or ():
         if component.get("Name") == "Engine" and isinstance(component.get("Details"), dict):
-            component["Details"]["ApiVersion"] = show(NEWEST)
+            component["Details"] |= lowered
     return answer
 
 

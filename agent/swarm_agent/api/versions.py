@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import json
 import re
 from functools import cache
 from typing import Any
+from urllib.parse import parse_qsl, urlencode
 
 from msgspec.structs import replace
 
@@ -52,6 +54,27 @@ def check_version(asked: ApiVersion | None, newest: ApiVersion) -> ApiVersion:
     if asked > newest:
         raise BadRequest(f"client version {show(asked)} is too new. Maximum supported API version is {show(newest)}")
     return asked
+
+
+def raise_version(target: str, version: ApiVersion) -> str:
+    """Return a request's path and query with a newer version in place of its own."""
+    asked, rest = split_version(target)
+    path, _, query = rest.partition("?")
+    if path == "/images/json" and asked == (1, 24):  # later versions would ignore its `filter`, and list all images
+        parameters = dict(parse_qsl(query))
+        if pattern := parameters.pop("filter", ""):
+            rest = f"{path}?{urlencode(parameters | {'filters': _add_reference(parameters.get('filters'), pattern)})}"
+    return f"/v{show(version)}{rest}"
+
+
+def _add_reference(filters: str | None, pattern: str) -> str:
+    """Filters are a JSON object whose values are all lists, or all objects. The engine reports malformed ones."""
+    try:
+        given = dict(json.loads(filters or "{}"))
+    except (TypeError, ValueError):
+        return filters or ""
+    has_lists = any(isinstance(values, list) for values in given.values())
+    return json.dumps({"reference": [pattern] if has_lists else {pattern: True}, **given})
 
 
 _CONTAINER = "task_template.container_spec"

@@ -3,6 +3,7 @@
 import json
 
 import pytest
+from ansible_collections.swarm.cluster.plugins.module_utils.engineconfig import list_reload_losses
 
 from tests.support.playbooks import play
 from tests.support.waiting import eventually
@@ -35,6 +36,8 @@ def test_host_gateway_works_after_the_module_and_no_container_stops_or_starts(la
     state = host.engine("inspect", "--format={{.State.Status}} {{.HostConfig.RestartPolicy.Name}}", "off").out
     assert state == "exited always"
 
-    host.exec("systemctl reload docker")  # shows that this engine has the fault
-    eventually(lambda: not has_gateway())
-    assert POOL not in host.exec("docker info", check=False).out
+    losses = list_reload_losses(host.engine("info", "--format={{json .}}").json)
+    host.exec("systemctl reload docker")  # shows that this engine has the faults that the module expects
+    if "default-address-pools" in losses:
+        eventually(lambda: POOL not in host.exec("docker info", check=False).out)
+    eventually(lambda: has_gateway() != ("host-gateway" in losses))

@@ -49,6 +49,7 @@ class Host:
     def __init__(self, folder: Path) -> None:
         self.folder = folder
         self.info: dict[str, Any] = {}
+        self.containers = [{"Id": "own"}]
         for name in ("bin", "packages", "offered"):
             (folder / name).mkdir()
         for name, text in SCRIPTS.items():
@@ -99,7 +100,7 @@ def host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Host]:
     class Engine(BaseHTTPRequestHandler):
         def do_GET(self) -> None:
             state = {"LiveRestoreEnabled": "true" in (tmp_path / "live").read_text(), "Version": "26.1.5+dfsg1"}
-            body = json.dumps([{"Id": "own"}] if "/containers/json" in self.path else state | host.info).encode()
+            body = json.dumps(host.containers if "/containers/json" in self.path else state | host.info).encode()
             self.send_response(200)
             self.send_header("Content-Length", str(len(body)))
             self.end_headers()
@@ -238,6 +239,64 @@ def test_an_engine_keeps_its_address_pools_also_in_an_uninstall(host: Host, vers
     host.run()
     host.run(state="restored")
     assert [line.split()[0] for line in host.log] == ["reload", "restart" if is_damaged else "reload"]
+
+
+CLASSIC = {"Driver": "overlay2", "DriverStatus": [["Backing Filesystem", "extfs"]]}
+CONTAINERD = {"Driver": "overlayfs", "DriverStatus": [["driver-type", "io.containerd.snapshotter.v1"]]}
+ON, OFF = ({"features": {"containerd-snapshotter": value}} for value in (True, False))
+
+
+def describe_storage(host, store, version, file):
+    host.engine("docker.io", version)
+    host.info = {**store, "ServerVersion": version, "DockerRootDir": "/var/lib/docker"}
+    host.write(live="true", **{"daemon.json": json.dumps({"live-restore": True, **file})})
+
+
+@pytest.mark.parametrize(
+    ("store", "version", "file", "arguments", "words"),
+    [
+        (CLASSIC, "29.7.2", {}, {"options": ON}, "from classic to containerd"),
+        (CONTAINERD, "29.7.2", {}, {"options": OFF}, "from containerd to classic"),
+        (CONTAINERD, "27.5.1", ON, {"options": {"features": None}}, "from containerd to classic"),
+        (CONTAINERD, "29.7.2", {}, {"options": {"storage-driver": "overlay2"}}, "from overlayfs to overlay2"),
+        (CONTAINERD, "29.7.2", {}, {"version": "26"}, "from containerd to classic"),
+        (CLASSIC, "26.1.5", {}, {"options": {"data-root": "/srv/docker"}}, "from /var/lib/docker to /srv/docker"),
+        (CLASSIC, "26.1.5", {}, {"options": {"userns-remap": "default"}}, "userns-remap"),
+        (CLASSIC, "26.1.5", ON, {"options": {"mtu": 1400}}, "from classic to containerd"),  # the owner's edit
+    ],
+)
+def test_the_storage_changes_only_without_running_containers(host, store, version, file, arguments, words):
+    describe_storage(host, store, version, file)
+    host.offer(docker_io="26.1.5")
+    written = (host.folder / "daemon.json").read_text()
+    for check in (True, False):
+        told = host.run(check, **arguments)
+        assert told["failed"] and words in told["msg"] and "own" in told["msg"]
+    assert host.log == [] and (host.folder / "daemon.json").read_text() == written
+    host.containers = [{"Id": "1", "Names": ["/swarm-volumes-holder-00"]}]
+    assert "restarted docker.service" in host.run(True, **arguments)["actions"]
+
+
+@pytest.mark.parametrize(
+    ("store", "version", "file", "options"),
+    [
+        (CONTAINERD, "29.7.2", {}, ON),
+        (CONTAINERD, "28.5.2", {}, {"mtu": 1400}),  # a flag of its unit chose the store
+        (CLASSIC, "29.7.2", OFF, {"features": None}),
+        (CLASSIC, "29.7.2", {}, {"storage-driver": "overlay2", "data-root": "/var/lib/docker/"}),
+        (CLASSIC, "20.10.24", ON, {"mtu": 1400}),  # it ignores the feature
+    ],
+)
+def test_options_that_keep_the_storage_are_applied_under_running_containers(host, store, version, file, options):
+    describe_storage(host, store, version, file)
+    told = host.run(True, options=options)
+    assert told["changed"] and not told.get("failed") and "next start" not in str(told.get("warnings"))
+
+
+def test_an_owners_edit_of_the_storage_is_named_and_not_applied(host):
+    describe_storage(host, CLASSIC, "29.7.2", ON)
+    told = host.run()
+    assert host.log == [] and "from classic to containerd" in str(told["warnings"])
 
 
 def test_such_an_engine_is_not_restarted_if_that_would_stop_containers(host: Host) -> None:

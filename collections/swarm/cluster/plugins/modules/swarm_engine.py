@@ -21,6 +21,8 @@ description:
   - Docker 28.0 to 29.2 also restarts after each reload, because a reload breaks its C(host-gateway) and C(dns).
     So does Docker 27.0 to 29.8.1 with C(default-address-pools), where a reload breaks C(docker info). If
     that would stop containers, the module only warns.
+  - While containers run, the module refuses to change the image store, the storage driver or the data root, because the
+    engine would lose track of them. It also refuses a restart that would apply such an edit of the file.
   - An engine in Docker's own swarm mode cannot have C(live-restore). Unless O(options) disables that option, the module
     leaves such an engine and its options as they are, and warns.
 version_added: 0.1.0
@@ -121,7 +123,7 @@ import contextlib
 import re
 from collections.abc import Iterator
 
-from ansible_collections.swarm.cluster.plugins.module_utils import engineconfig, system_survey
+from ansible_collections.swarm.cluster.plugins.module_utils import engine_storage, engineconfig, system_survey
 from ansible_collections.swarm.cluster.plugins.module_utils.engine_changes import EngineChanges, hide_credentials
 from ansible_collections.swarm.cluster.plugins.module_utils.hostfacts import (
     ENGINE_SOCKET,
@@ -284,6 +286,23 @@ def choose_options(module, record, before):
     return after
 
 
+def require_same_storage(module: SwarmModule, switches: list[str], *, will_apply: bool) -> None:
+    """Fail if this run would make the engine forget running containers. Warn if its next restart will."""
+    try:
+        running = engine_storage.list_endangered(Client(ENGINE_SOCKET, 60).get("/containers/json"))
+    except ClientError as error:
+        module.fail_json(msg=f"Cannot change {' and '.join(switches)}, because containers may be running: {error}")
+    effect = f"The engine's next start changes {' and '.join(switches)}. It then has none of its containers and images."
+    if running and will_apply:
+        names = ", ".join(running[:5]) + (f" and {len(running) - 5} more" if len(running) > 5 else "")
+        module.fail_json(
+            msg=f"{effect} Nothing was changed, because these containers would keep running unseen: {names}. "
+            "Drain this host or stop its services, stop its other containers, and run this again. Or keep the former "
+            f"values in the engine's options and in {module.params['config']}."
+        )
+    module.warn(effect if will_apply else f"{effect} {module.params['config']} causes that; check that you want it.")
+
+
 def would_suffer_from_reload(info, options):
     """Return whether a reload would break something that this host uses."""
     losses = engineconfig.list_reload_losses(info)
@@ -392,12 +411,17 @@ def main():
     verb = engineconfig.needed_action(unloaded, after) if state["active"] else "start"
     if verb != "start" and asked["version"] and not brought and runs_another(module):
         verb = "restart"
+    switches = [] if spares_swarm else engine_storage.list_switches(info, before, after, asked["version"] or "")
+    if switches and switches != engine_storage.list_switches(info, before, before):
+        verb = "restart"  # after a reload, the change would strike at some later restart
     may_restart = brought and not spares_swarm
     reloads = state["active"] and (
         unloaded or verb == "restart" or (may_restart and not info.get("LiveRestoreEnabled"))
     )
     if reloads and verb != "restart" and needs_restart_after_reload(module, info, after):
         verb = "restart"
+    if switches:
+        require_same_storage(module, switches, will_apply=verb == "restart" or bool(brought))
     actions += [f"wrote {path}"] if writes else []
     actions += [f"restored the restart policy of {name}" for name in record.policies]
     if not state["enabled"]:

@@ -27,6 +27,7 @@ DATA_PLANE = "A/dataplane/[!d]* A/dataplane/data_plane.py"  # without dns/
 ROWS = (
     # The agent
     ("A/api/* A/system/engine.py", "services stack other_clients released_clients cli_beside_swarm engines anywhere"),
+    ("A/api/versions.py A/api/engine_queries.py A/api/frontdoor.py A/api/system.py", "api_versions"),
     ("A/system/activation.py A/daemon.py A/api/listener.py A/worker/socket_mounts.py", "agent_socket real_stack"),
     ("A/api/network*.py A/api/plain_containers.py A/api/remote.py", "ids_beside_swarm"),
     ("A/api/plain_containers.py A/dataplane/attachments.py", "attachments left_networks"),
@@ -106,6 +107,10 @@ ROWS = (
     ("A/*preview* L/*preview* S/project/preview.py", "previews"),
     ("P/*preview* P/*/swarm_stack.py U/stack_project.py", "preview_plays"),
     ("P/*/swarm_engine.py P/*/engineconfig.py", "engine_reload"),
+    (
+        "A/system/container_processes.py A/worker/survivors.py A/volumes/writers.py U/engine_storage.py",
+        "forgotten_containers store_switch",
+    ),
     ("A/system/shutdown.py A/daemon.py P/*/engine_changes.py P/*/own_files.py P/*/agent_units.py", "shutdown"),
     ("L/transport/manager.py L/*/failover.py L/deploy/*/takeover.py", "lost_manager"),
     ("L/transport/* P/inventory/*", "ssh_ways"),

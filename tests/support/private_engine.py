@@ -37,16 +37,19 @@ def missing() -> str:
 
 
 class PrivateEngine:
-    """Call `start`, `stop` and `kill` any number of times, then `close`. The next start uses `store`."""
+    """Call `start`, `stop` and `kill` any number of times, then `close`.
+
+    The next start uses the attributes `store`, `data_root` and `environment`."""
 
     def __init__(self, store: str = "") -> None:
         self.choice = choose_engine()
         self.store = store or self.choice.store
         places = [*map(str, self.choice.fetch_programs()), os.environ["PATH"]]
-        self._environment = {**os.environ, "PATH": os.pathsep.join(places)}
+        self.environment = {**os.environ, "PATH": os.pathsep.join(places)}
         # Not pytest's tmp_path: containerd's socket path below it would exceed 108 characters.
         self.folder = Path(tempfile.mkdtemp(prefix="eng", dir="/tmp"))
         self.socket = self.folder / "d.sock"
+        self.data_root = self.folder / "data"
         self.namespace = f"eng-{uuid.uuid4().hex[:8]}"
         self._process: subprocess.Popen[bytes] | None = None
         _run("ip", "netns", "add", self.namespace)
@@ -62,7 +65,7 @@ class PrivateEngine:
         )
         return subprocess.Popen(
             ["containerd", "--config", str(config)],
-            stdout=self._log, stderr=self._log, env=self._environment, start_new_session=True,
+            stdout=self._log, stderr=self._log, env=self.environment, start_new_session=True,
         )  # fmt: skip
 
     def start(self, *options: str) -> None:
@@ -70,10 +73,10 @@ class PrivateEngine:
         if self.choice.has_both_stores:
             options = (store_flag(self.store), *options)
         self._process = subprocess.Popen(
-            ["nsenter", f"--net=/run/netns/{self.namespace}", "dockerd", "--data-root", str(self.folder / "data"),
+            ["nsenter", f"--net=/run/netns/{self.namespace}", "dockerd", "--data-root", str(self.data_root),
              "--exec-root", str(self.folder / "exec"), "--pidfile", str(self.folder / "d.pid"),
              "--containerd", str(self.folder / "c.sock"), "-H", f"unix://{self.socket}", *options],
-            stdout=self._log, stderr=self._log, env=self._environment, start_new_session=True,
+            stdout=self._log, stderr=self._log, env=self.environment, start_new_session=True,
         )  # fmt: skip
         eventually(self._answers, every=0.05)
 
@@ -113,8 +116,9 @@ class PrivateEngine:
             raise RuntimeError(f"docker {' '.join(arguments)}: {done.stderr.decode()}")
         return done
 
-    def load_image(self, name: str = IMAGE) -> None:
-        self._cli("import", "-c", 'CMD ["sleep", "1000"]', "-", name, stdin=root_filesystem())
+    def load_image(self, name: str = IMAGE, *instructions: str) -> None:
+        changes = [f"--change={line}" for line in ('CMD ["sleep", "1000"]', *instructions)]
+        self._cli("import", *changes, "-", name, stdin=root_filesystem())
 
     def remove_containers(self) -> None:
         """An agent that still runs may be removing one of them itself."""

@@ -21,6 +21,7 @@ from swarm_agent.model.backup.backup_api import START_WITHIN
 from swarm_agent.model.backup.backup_labels import COMMAND, MAX_PAUSE
 from swarm_agent.system.engine import EngineHttp, EngineRefusal, suppress_refusal
 from swarm_agent.volumes.engine_volumes import EngineVolumes
+from swarm_agent.volumes.writers import describe_forgotten_writer
 
 from . import thaw
 from .errors import BackupError, Disturbed
@@ -150,7 +151,12 @@ async def _start_guard(engine: EngineHttp, folder: Path, seconds: float) -> asyn
 
 
 async def writers_of(engine: EngineHttp, volumes: Collection[str]) -> dict[str, _VolumeWriter]:
-    """All containers that mount one of the volumes writable, also stopped and plain ones."""
+    """All containers that mount one of the volumes writable, also stopped and plain ones.
+
+    Raises Disturbed for a writer that the engine has forgotten, because nothing can pause it."""
+    for volume in volumes:
+        if forgotten := await describe_forgotten_writer(engine, volume):
+            raise Disturbed(forgotten)
     query = {"all": "1", "filters": json.dumps({"volume": list(volumes)})}
     found = {}
     for listed in await engine.get(list[dict[str, Any]], "/containers/json", query):

@@ -18,6 +18,9 @@ from swarm_agent.model.service.container_labels import OWN_LABEL, VOLUMES_HOLDER
 from swarm_agent.system.engine import EngineHttp, EngineRefusal, lines, suppress_refusal
 from swarm_client.rules.folders import clean_path, is_inside
 
+from . import writers
+from .errors import VolumeBusy
+
 ANONYMOUS = re.compile(r"[0-9a-f]{64}")
 """The form of the names that the engine gives to anonymous volumes. A user may choose such a name too."""
 _UNNAMED_LABELS = ("com.docker.volume.anonymous", "swarm.content.task")
@@ -172,7 +175,15 @@ class EngineVolumes:
         return names & {name for user in await self.running_on(names) for name in user.volumes}
 
     async def running(self, name: str) -> list[VolumeUser]:
+        """The running containers that mount the volume. Raises VolumeBusy if the kernel knows one more writer."""
+        if forgotten := await writers.describe_forgotten_writer(self._engine, name):
+            raise VolumeBusy(forgotten)
         return [user for user in await self.users(name) if user.runs]
+
+    async def is_written_elsewhere(self, name: str) -> bool:
+        """Whether a running container of this volume writes to another folder than the volume's."""
+        running = [user for user in await self.users(name) if user.runs]
+        return any([await writers.writes_elsewhere(self._engine, user.id, name) for user in running])
 
     async def remove_stopped(self, container: VolumeUser) -> None:
         await self._engine.ask("DELETE", f"/containers/{container.id}", {"v": "1"})

@@ -118,6 +118,7 @@ class Ownership:
     engine: EngineVolumes
     store: VolumeStore
     holder: HolderContainer
+    compared: set[str] = field(default_factory=set)  # with the kernel's mounts, since the engine started
 
     async def look(self, name: str) -> Holding:
         self.store.data(name)  # checks the name
@@ -142,6 +143,8 @@ class Ownership:
             marker = markers.get(own.name)
             if not marker or marker.state is not MarkerState.OPEN or held[own.name].mismatch(own.id, own.generation):
                 yield own.name, partial(self.own, own)
+            if own.name not in self.compared and held[own.name].is_current:
+                yield own.name, partial(self._compare_mounts, own)
         for move in orders.send:
             if move.phase in (MovePhase.STOP, MovePhase.FINISH):
                 yield move.name, partial(self.seal, move)
@@ -164,6 +167,14 @@ class Ownership:
         marker = Marker(id=order.id, generation=order.generation, state=MarkerState.OPEN)
         await to_thread(self.store.write_marker, order.name, marker)
         log.info("volume %s: generation %d is open on this host", order.name, order.generation)
+
+    async def _compare_mounts(self, order: Own) -> None:
+        """Put the volume in doubt if its task still writes to the folder in the engine's former data root."""
+        held = await self.look(order.name)
+        if held.marker is not None and not held.doubt() and await self.engine.is_written_elsewhere(order.name):
+            log.error("volume %s: a container writes to another folder, so this copy is outdated", order.name)
+            await to_thread(stamps.mark_outdated, self.store, order.name, held.marker)
+        self.compared.add(order.name)
 
     async def stamp(self, order: Own) -> None:
         """Raise the volume's stamp, unless the data is in doubt. A full disk is no reason to stop using it."""

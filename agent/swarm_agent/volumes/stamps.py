@@ -57,7 +57,7 @@ class Stamps(msgspec.Struct, frozen=True):
         if count < expected:
             return (
                 f"the data of volume {name} is older than the cluster last recorded, for "
-                "example after a disk snapshot was restored"
+                "example after a disk snapshot was restored, or the data root was copied while a task ran"
             )
         return ""
 
@@ -73,6 +73,13 @@ def read(store: VolumeStore, name: str, marker: Marker) -> Stamps:
         for it in (read_file(store.folder("markers", name) / NOTE, Stamp), on_folder)
     )
     return Stamps(noted, on_folder, is_other_mount(data, data.parent))
+
+
+def mark_outdated(store: VolumeStore, name: str, marker: Marker) -> None:
+    """Put the note ahead of the folder, so that the data is in doubt until both are replaced."""
+    before = read(store, name, marker)
+    note = Stamp(marker.id, marker.generation, before.count + 1, before.is_mount)
+    write_private(store.folder("markers", name) / NOTE, msgspec.json.encode(note))
 
 
 def advance(store: VolumeStore, name: str, marker: Marker) -> None:

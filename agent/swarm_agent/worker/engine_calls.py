@@ -58,6 +58,7 @@ class ContainerConfig(_Reply, frozen=True):
     healthcheck: Healthcheck | None = None
     user: str = ""
     env: list[str] | None = None
+    stop_signal: str = ""
 
 
 class PortBinding(_Reply, frozen=True):

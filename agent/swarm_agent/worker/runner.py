@@ -25,7 +25,7 @@ from .activating import WATCH_PERIOD, activate_task, is_start_watched, read_star
 from .observe import ContainerPhase, HealthState, endpoint_row
 from .setting_up import adopt_notes, await_setup, explain_end
 from .starting import prepare_container, start_container
-from .stopping import RETRY_SECONDS, remove_task, stop_container, withdraw_row
+from .stopping import RETRY_SECONDS, remove_task, stop_container, stop_survivor, withdraw_row
 from .task_state import Decision, Step
 from .tracked_task import Interrupted, TrackedTask
 
@@ -52,7 +52,7 @@ class Runner(TrackedTask):
         if step in (Step.WAIT, Step.AWAIT_SETUP):
             return None
         allowance = 0.0
-        if step in (Step.STOP, Step.STOP_UNHEALTHY):
+        if step in (Step.STOP, Step.STOP_UNHEALTHY, Step.STOP_SURVIVOR):
             allowance = self.task.spec.container.longest_stop_seconds
         elif step is Step.ACTIVATE:
             allowance = read_start_seconds(self.task)
@@ -141,6 +141,8 @@ class Runner(TrackedTask):
                 await activate_task(self, view)
             case Step.STOP if view is not None:
                 await stop_container(self, view)
+            case Step.STOP_SURVIVOR:
+                await stop_survivor(self)
             case Step.STOP_UNHEALTHY if view is not None:
                 log.info("task %s (%s): unhealthy, stopping it", self.task.id, self.task.name)
                 self.unhealthy = True

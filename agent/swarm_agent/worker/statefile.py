@@ -27,6 +27,7 @@ class SavedTasks(msgspec.Struct, frozen=True, kw_only=True):
     boot: str
     tasks: list[Task]
     init_start: str = ""  # releases before 0.8 save none
+    stop_signals: dict[str, str] = {}  # of running containers by id, where the image or the service sets one
 
 
 def current_boot() -> str:
@@ -69,18 +70,24 @@ class StateFile:
             return None
         return state if state.node_id == self._node_id else None
 
-    async def save(self, tasks: list[Task]) -> None:
+    async def save(self, tasks: list[Task], stop_signals: dict[str, str] | None = None) -> None:
         """Replace the file. The tasks carry their observed status. One caller at a time. Raises OSError."""
         if self._writing is not None:  # a write runs in a thread and cannot be cancelled
             await asyncio.wait([self._writing])
-        self._writing = asyncio.ensure_future(asyncio.to_thread(self._write, tasks))
+        self._writing = asyncio.ensure_future(asyncio.to_thread(self._write, tasks, stop_signals or {}))
         await asyncio.shield(self._writing)
 
-    def _write(self, tasks: list[Task]) -> None:
+    def _write(self, tasks: list[Task], stop_signals: dict[str, str]) -> None:
         tasks = [msgspec.structs.replace(task, registry_auth="") for task in tasks]
         self.path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
         fresh = self.path.with_suffix(".new")
         with open(os.open(fresh, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "wb") as file:
-            saved = SavedTasks(node_id=self._node_id, boot=self.boot, tasks=tasks, init_start=self._init_start)
+            saved = SavedTasks(
+                node_id=self._node_id,
+                boot=self.boot,
+                tasks=tasks,
+                init_start=self._init_start,
+                stop_signals=stop_signals,
+            )
             file.write(msgspec.json.encode(saved))
         fresh.replace(self.path)

@@ -30,11 +30,7 @@ ALL_PORTS = range(1 << 16)
 async def stop_container(tracked: TrackedTask, view: ContainerView) -> None:
     """Disable traffic, drain open requests, then stop the container. The container gets the whole grace
     period from its signal on, and the requests get up to half as long before that."""
-    spec = tracked.task.spec.container
-    grace = spec.stop_grace_seconds
-    if tracked.host.is_leaving:
-        has_own_grace = spec.stop_grace_period is not None
-        grace = min(grace, LONGEST_LEAVE_GRACE if has_own_grace else LEAVE_GRACE)
+    grace = _choose_grace(tracked)
     if tracked.row is not None and (tracked.row.active or tracked.row.early):
         await tracked.host.networks.deactivate(tracked.task.id)
         tracked.row = msgspec.structs.replace(tracked.row, active=False, early=False)
@@ -57,6 +53,24 @@ async def stop_container(tracked: TrackedTask, view: ContainerView) -> None:
     tracked.was_killed = is_overdue and tracked.view is not None and tracked.view.exit_code == KILLED
 
 
+def _choose_grace(tracked: TrackedTask) -> int:
+    spec = tracked.task.spec.container
+    if not tracked.host.is_leaving:
+        return spec.stop_grace_seconds
+    has_own_grace = spec.stop_grace_period is not None
+    return min(spec.stop_grace_seconds, LONGEST_LEAVE_GRACE if has_own_grace else LEAVE_GRACE)
+
+
+async def stop_survivor(tracked: TrackedTask) -> None:
+    """Stop the task's process without the engine, if the engine confirms that it does not know that process."""
+    container_id = tracked.container_id
+    await tracked.inspect(container_id)
+    if tracked.survives():
+        log.warning("task %s: the engine has forgotten container %s; stopping it", tracked.task.id, container_id[:12])
+        tracked.was_forgotten = True
+        await tracked.host.survivors.stop(container_id, _choose_grace(tracked), tracked.task.spec.container.stop_signal)
+
+
 async def stop_for_shutdown(tracked: TrackedTask) -> None:
     """Stop the task's container, if it runs, without a report. The engine or systemd stops what remains."""
     if tracked.view is not None and tracked.view.life is ContainerPhase.RUNNING:
@@ -72,9 +86,11 @@ async def withdraw_row(tracked: TrackedTask) -> None:
 
 
 async def remove_task(tracked: TrackedTask) -> None:
-    while tracked.view is not None:
+    while tracked.view is not None or tracked.survives():
         try:
-            if tracked.view.life is ContainerPhase.RUNNING:
+            if tracked.survives():
+                await stop_survivor(tracked)
+            if tracked.view is not None and tracked.view.life is ContainerPhase.RUNNING:
                 await stop_container(tracked, tracked.view)
             if tracked.view is not None:
                 await tracked.host.engine.remove(tracked.view.id)

@@ -31,6 +31,7 @@ class Step(enum.Enum):
     WITHDRAW = "withdraw"  # the container exited: remove its row from the gossip
     STOP = "stop"  # disable traffic, send the stop signal, kill after the grace period
     STOP_UNHEALTHY = "stop unhealthy"
+    STOP_SURVIVOR = "stop forgotten"  # its process lives, but the engine does not know that
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,7 +46,8 @@ class Decision:
 class TaskFacts:
     """`networked`: it has addresses of its own on cluster networks. `announced`: peers know them. `active`: peers may
     send traffic to it. `unhealthy`: we stopped it because its healthcheck failed. `opens_early`: OPEN_EARLY is due
-    unless it is healthy. `sets_up`: its program initialises empty data."""
+    unless it is healthy. `sets_up`: its program initialises empty data. `survives`: the kernel has its process,
+    although the engine does not call it running. `forgotten`: we stopped it for that reason."""
 
     state: TaskState
     desired: TaskState
@@ -56,11 +58,14 @@ class TaskFacts:
     unhealthy: bool = False
     opens_early: bool = False
     sets_up: bool = False
+    survives: bool = False
+    forgotten: bool = False
 
 
 WAIT = Decision(Step.WAIT)
 UNHEALTHY = "dockerexec: unhealthy container"
 GONE = "container vanished: removed by someone else"
+FORGOTTEN = "the engine forgot its container, as after a change of the image store or the data root; it was stopped"
 
 # The decisions before the start, by observed state. The messages are Swarm's.
 _BEFORE_START = {
@@ -77,6 +82,8 @@ def decide(facts: TaskFacts) -> Decision:
     runs = view is not None and view.life is ContainerPhase.RUNNING
     if facts.announced and not runs and (view is None or view.life is ContainerPhase.ENDED or state.is_terminal):
         return Decision(Step.WITHDRAW)
+    if facts.survives:
+        return Decision(Step.STOP_SURVIVOR)
     if state.is_terminal or facts.desired.rank >= TaskState.SHUTDOWN.rank:
         if runs:  # also after the task has ended, because Swarm never restarts a task
             return Decision(Step.STOP)
@@ -93,8 +100,8 @@ def decide(facts: TaskFacts) -> Decision:
 def _alive(facts: TaskFacts) -> Decision:
     """The next step of a task that is STARTING or RUNNING and should keep running."""
     view = facts.container
-    if view is None:
-        return failed(facts.state, GONE)
+    if view is None or facts.forgotten:
+        return failed(facts.state, FORGOTTEN if facts.forgotten else GONE)
     starts = view.life is ContainerPhase.CREATED or (
         view.life is ContainerPhase.RUNNING and view.health is HealthState.STARTING
     )

@@ -42,6 +42,7 @@ from .memory_kills import MemoryKills
 from .merged_folders import MergedFolders
 from .observe import ContainerPhase, ContainerView, view_of
 from .pull import Puller
+from .survivors import Survivors
 from .task_state import Decision, Step, TaskFacts
 
 log = logging.getLogger(__name__)
@@ -97,6 +98,7 @@ class RunnerContext:
     secrets: dict[str, Secret] = field(default_factory=dict)
     configs: dict[str, Config] = field(default_factory=dict)
     memory_kills: MemoryKills = field(default_factory=MemoryKills)
+    survivors: Survivors = field(default_factory=Survivors)
     complete: bool = False  # a manager has sent a complete assignment
     is_leaving: bool = False  # the host leaves the cluster, which caps each task's grace period
     background: set[asyncio.Task[None]] = field(default_factory=set)  # cancelled when the worker stops
@@ -112,6 +114,7 @@ class TrackedTask:
         self.view: ContainerView | None = None
         self.row: EndpointRow | None = None  # as last published
         self.unhealthy = False
+        self.was_forgotten = False
         self.leaving = False
         self.listeners = ListenerWatch()
         self.awaited_since = math.inf  # monotonic; when the wait for its routed ports began
@@ -161,6 +164,8 @@ class TrackedTask:
             container = await self.host.engine.inspect(known)
             await self.host.inspected(self.task, container)
             view = view_of(container)
+            if view.life is ContainerPhase.RUNNING:
+                self.host.survivors.note_running(view.id, view.pid, container.config.stop_signal)
         if number <= self._view_number:
             return
         self._view_number = number
@@ -174,6 +179,17 @@ class TrackedTask:
     def unwanted(self) -> bool:
         return self.leaving or self.task.desired_state.rank >= TaskState.SHUTDOWN.rank
 
+    @property
+    def container_id(self) -> str:
+        """The id of its container, also if the engine no longer has it; "" if it never had one."""
+        reported = self.status.container_status
+        return self.view.id if self.view is not None else reported.container_id if reported is not None else ""
+
+    def survives(self) -> bool:
+        """Tell whether the kernel has its process, although the engine does not call its container running."""
+        runs = self.view is not None and self.view.life is ContainerPhase.RUNNING
+        return not runs and self.host.survivors.is_alive(self.container_id)
+
     def facts(self) -> TaskFacts:
         return TaskFacts(
             state=self.status.state,
@@ -185,6 +201,8 @@ class TrackedTask:
             unhealthy=self.unhealthy,
             opens_early=follows_compose(self.task.service_labels) and not (self.row is not None and self.row.early),
             sets_up=self.setup is not None,
+            survives=self.survives(),
+            forgotten=self.was_forgotten,
         )
 
     def report(self, decision: Decision, written: Sequence[str] = ()) -> None:

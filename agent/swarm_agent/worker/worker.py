@@ -3,6 +3,7 @@
 It survives
  - a restart of the agent: tasks come from the state file, containers are found by their labels;
  - a restart of the engine: runners pause until every container has been inspected again;
+ - an engine that forgets running containers: their tasks end when the worker has stopped them (survivors.py);
  - the loss of the managers: tasks keep running, and their states are reported with the next complete assignment.
 The event stream is opened before the containers are listed, so no change is missed.
 """
@@ -141,6 +142,7 @@ class Worker:
         saved = await asyncio.to_thread(self._file.load)
         if saved is not None:
             self._outage = self._file.has_restarted_since(saved)
+            self._host.survivors.stop_signals.update(saved.stop_signals)
             for task in saved.tasks:
                 self._add(task)
         spawn(self._loops, self._save_loop(), "worker state file")
@@ -390,6 +392,7 @@ class Worker:
 
     async def _inspect_all(self) -> None:
         """Compare all containers of this node with the tasks."""
+        await self._host.survivors.scan()
         listed = await self.engine.list_containers([f"{NODE_ID_LABEL}={self.node_id}"])
         containers = {(one.labels or {}).get(TASK_ID_LABEL, ""): one.id for one in listed}  # by task id
         gate = asyncio.Semaphore(INSPECTIONS_AT_ONCE)
@@ -440,8 +443,9 @@ class Worker:
 
     async def _save(self) -> None:
         runners = [runner for runner in self._runners.values() if not runner.leaving]
+        tasks = [msgspec.structs.replace(one.task, status=one.status) for one in runners]
         try:
-            await self._file.save([msgspec.structs.replace(one.task, status=one.status) for one in runners])
+            await self._file.save(tasks, dict(self._host.survivors.stop_signals))
         except OSError as error:
             log.error("cannot write %s: %s; retrying with the next change", self._file.path, error)
 

@@ -46,11 +46,11 @@ async def test_a_cancelled_write_finishes_before_the_next_begins(
     file = StateFile(path, "n")
     real_write = file._write
 
-    def write(tasks: list[Task]) -> None:
+    def write(tasks: list[Task], stop_signals: dict[str, str]) -> None:
         if not tasks:
             begun.set()
             go_on.wait(30)
-        real_write(tasks)
+        real_write(tasks, stop_signals)
 
     monkeypatch.setattr(file, "_write", write)
     first = asyncio.create_task(file.save([]))

@@ -43,6 +43,7 @@ from swarm_agent.system.engine import EngineHttp
 
 from .context import Context, LocalContext
 from .message import Response, error_response, json_response
+from .registry_lookup import look_up
 
 log = logging.getLogger(__name__)
 
@@ -86,7 +87,7 @@ async def distribution(context: LocalContext) -> Response:
     """Return the registry's response. If it fails, an image of that name on this host or another manager may stand in
     (images/origins.py). With `local`, only such an image counts. Raises NotFound."""
     if digest_in(context.term) or not locations.is_sharing(context.node.manager().store.view()):
-        return await context.forward()
+        return await look_up(context)
     reference = image_reference(context.term)
     own = await find(context.engine, reference)
     if context.request.flag("local"):
@@ -112,7 +113,7 @@ async def distribution(context: LocalContext) -> Response:
 async def ask_registry(context: LocalContext, seconds: float) -> Response:
     try:
         async with asyncio.timeout(seconds):
-            return await context.forward()
+            return await look_up(context)
     except TimeoutError:
         return error_response(504, f"the registry was silent for {seconds:g} s")
 

@@ -2,7 +2,7 @@
 
 Like Swarm, we pull before each task and ignore a failed pull if the image is present. An unreachable registry is
 skipped for `FORGET_SECONDS`; otherwise every task would wait for the same timeout. Tasks with the same image share one
-fetch.
+fetch. If the registry refuses a service's login, the image may still be public, so we pull once without the login.
 
 A deployment may announce an image before its task. Such a prefetch never decides a task's fate: a task that has joined
 it tries again by itself, and no registry is skipped because of it.
@@ -15,6 +15,7 @@ import contextlib
 import logging
 from collections.abc import Callable
 
+from swarm_agent.images.logins import is_login_refused
 from swarm_agent.images.origins import Failure, failure_of
 from swarm_agent.images.references import ImageInfo, image_reference, is_digest, registry_host
 from swarm_agent.images.sharing import ImageSharing
@@ -142,7 +143,7 @@ class Puller:
             return f"registry {host} did not answer a moment ago"
         try:
             async with self._images.pulling(reference, inspected), self._watch.watching(host, stall) as progress:
-                await self._engine.pull(reference, auth, progress)
+                await self._pull_with_or_without_login(reference, auth, progress)
         except (EngineRefusal, Stalled) as error:
             log.warning("pull of %s failed: %s", reference, error)
             if unreachable(error) and (reference, auth) not in self._early:
@@ -150,6 +151,20 @@ class Puller:
             return str(error)
         self._unreachable.pop(host, None)
         return ""
+
+    async def _pull_with_or_without_login(self, reference: str, auth: str, progress: Callable[[], None]) -> None:
+        """Raises EngineError. If both pulls are refused, the error is that of the login, which the user can repair."""
+        try:
+            await self._engine.pull(reference, auth, progress)
+        except EngineRefusal as refusal:
+            if not auth or not is_login_refused(refusal.status, str(refusal)):
+                raise
+            try:
+                await self._engine.pull(reference, "", progress)
+            except EngineRefusal as error:
+                log.info("pull of %s without its login failed too: %s", reference, error)
+                raise refusal from None
+            log.warning("pulled %s without its login, which the registry refuses: %s", reference, refusal)
 
     async def close(self) -> None:
         await end(*(work for work, _ in self._fetches.values()))

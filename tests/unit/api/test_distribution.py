@@ -42,6 +42,7 @@ class RegistryEngine:
 
     image: dict[str, Any] | None = None
     answer: tuple[int, Any] = RESOLVED
+    anonymous_answer: tuple[int, Any] | None = None  # if it differs
     delay: float = 0
     credentials: list[str | None] = field(default_factory=list)
 
@@ -49,7 +50,8 @@ class RegistryEngine:
         if "/distribution/" in request.path:
             self.credentials.append(request.headers.get("X-Registry-Auth"))
             await asyncio.sleep(self.delay)
-            return web.json_response(self.answer[1], status=self.answer[0])
+            status, body = self.answer if self.credentials[-1] else self.anonymous_answer or self.answer
+            return web.json_response(body, status=status)
         if request.path.startswith("/images/") and self.image is None:
             return web.json_response({"message": "No such image"}, status=404)
         return web.json_response(self.image)
@@ -185,3 +187,24 @@ async def test_a_question_for_the_local_copy_does_not_reach_the_registry(world, 
     engine.image = copy_of(PRIVATE, kind)
     _, body = await door.call("GET", path)
     assert (body["Descriptor"]["digest"], body["Warnings"], engine.credentials) == (digest, [], [])
+
+
+EXPIRED = 401, {"message": "unauthorized: incorrect username or password"}
+LOGIN = {"X-Registry-Auth": "c2VjcmV0"}
+
+
+@pytest.mark.parametrize("name", [HUB, f"{HUB}@{NEW}"])
+async def test_a_public_image_is_resolved_without_a_login_that_the_registry_refuses(world, name):
+    door, engine = world
+    engine.answer, engine.anonymous_answer = EXPIRED, RESOLVED
+    status, answer = await door.call("GET", f"/distribution/{name}/json", headers=LOGIN)
+    assert (status, answer["Descriptor"], engine.credentials) == (200, {"digest": NEW}, ["c2VjcmV0", None])
+    assert answer["LoginError"] == EXPIRED[1]["message"] and answer["LoginError"] in answer["Warnings"][0]
+
+
+@pytest.mark.parametrize(("answer", "requests"), [(EXPIRED, 2), (LIMITED, 1), (ABSENT, 1), (DOWN, 1)])
+async def test_the_answer_to_the_login_is_the_error(world, answer, requests):
+    door, engine = world
+    engine.answer, engine.anonymous_answer = answer, DENIED
+    assert await door.call("GET", f"/distribution/{HUB}/json", headers=LOGIN) == answer
+    assert len(engine.credentials) == requests

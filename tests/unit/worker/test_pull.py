@@ -279,3 +279,42 @@ async def test_a_task_does_not_wait_behind_the_prefetch_of_another_image() -> No
     assert await pulls.fetch(PINNED, "", ignore) == PINNED
     stuck.set()
     await asyncio.gather(*early)
+
+
+class RefusingRegistry(Registry):
+    """Answers each pull with a login with `refusal`, and the others with `error`."""
+
+    def __init__(self, refusal: EngineRefusal, error: EngineRefusal | None = None) -> None:
+        super().__init__(error)
+        self.refusal = refusal
+
+    async def pull(self, reference: str, auth: str, progress: Callable[[], None]) -> None:
+        if not auth:
+            return await super().pull(reference, auth, progress)
+        self.pulls.append((reference, auth))
+        raise self.refusal
+
+
+@pytest.mark.parametrize(
+    "message", ["unauthorized: incorrect username or password", "authentication required - the token has expired"]
+)
+async def test_a_public_image_is_pulled_without_a_login_that_the_registry_refuses(message: str) -> None:
+    registry = RefusingRegistry(EngineRefusal(500, message))
+    assert await puller(registry, Images()).fetch("a:1", "dead", ignore) == "a:1"
+    assert registry.pulls == [("a:1", "dead"), ("a:1", "")]
+
+
+async def test_the_refusal_of_the_login_is_reported_if_the_image_is_private() -> None:
+    registry = RefusingRegistry(EngineRefusal(401, "token expired"), EngineRefusal(404, "pull access denied"))
+    with pytest.raises(EngineRefusal, match="token expired") as raised:
+        await puller(registry, Images()).fetch("a:1", "dead", ignore)
+    assert "access denied" not in str(raised.value) and len(registry.pulls) == 2
+
+
+@pytest.mark.parametrize(
+    ("auth", "message"), [("", "unauthorized"), ("good", "manifest unknown"), ("good", "dial tcp: i/o timeout")]
+)
+async def test_no_other_failure_repeats_the_pull(auth: str, message: str) -> None:
+    registry = Registry(EngineRefusal(500, message))
+    await puller(registry).fetch("a:1", auth, ignore)
+    assert len(registry.pulls) == 1

@@ -41,6 +41,7 @@ class Changing:
         )
         self._lock = session.enter_context(held) if lock else None
         self._rollout: Rollout | None = None
+        self._services: dict[bool, Services] = {}
         self._kills = KillWatch(stack.client)
         self.state = read_deployed(self._access, stack.name)
 
@@ -55,8 +56,9 @@ class Changing:
             self._output.warn([*self.outcome.warnings, *self._consent.warn_of_unused()])
 
     def services(self, logins: bool = False) -> Services:
-        """With `logins`, the services get the user's registry credentials."""
-        return Services(self._access.client, False, LoginOptions(use_docker=logins), self.outcome.warnings)
+        """With `logins`, the services get the user's registry credentials if their images need them."""
+        options = LoginOptions(use_docker=logins, only_if_needed=True)
+        return self._services.setdefault(logins, Services(self._access.client, False, options, self.outcome.warnings))
 
     def _applier(self, logins: bool) -> Applier:
         assert self._lock is not None

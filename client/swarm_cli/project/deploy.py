@@ -49,7 +49,9 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     _add_build_options(parser)
     add("--pull", help="pull the newest image of each tag, also for base images")
     add("--prune", "--remove-orphans", help="remove services that are no longer in the compose files")
-    add("--no-registry-auth", help="do not send your registry credentials to the cluster")
+    either = partial(parser.add_mutually_exclusive_group().add_argument, action="store_true")
+    either("--with-registry-auth", help="store your registry credentials also for public images")
+    either("--no-registry-auth", help="do not send your registry credentials to the cluster")
     add_allow(
         parser,
         take_over="project, volume, alias, path",

@@ -10,7 +10,7 @@ from swarm_cli.arguments import Commands, add_allow, add_timeout, add_verb, posi
 from swarm_cli.output import Output
 from swarm_cli.session import Session
 from swarm_client.api.answers import Json
-from swarm_client.deploy.changes import NO_IMAGE, NOT_APPLIED, Plan
+from swarm_client.deploy.changes import NO_IMAGE, NOT_APPLIED, DeclareService, Plan
 from swarm_client.deploy.checking import ask_cluster
 from swarm_client.deploy.checks import comebacks, databases, hosts_in_use, uploads
 from swarm_client.deploy.checks.variables import OLD_VALUE
@@ -30,12 +30,11 @@ from swarm_client.deploy.run import await_urls
 from swarm_client.deploy.state import list_folder_images
 from swarm_client.project.inputs import identify_checkout
 from swarm_client.project.plan_text import format_addresses, format_plan
-from swarm_client.resources import history
+from swarm_client.resources import history, patch
 from swarm_client.resources.origins import Origin
 from swarm_client.resources.patch import labels_of, read
-from swarm_client.resources.registry_logins import parse_registry
 from swarm_client.resources.routes import HOST_LABEL
-from swarm_client.resources.service import IMAGE, Services
+from swarm_client.resources.service import IMAGE, Services, stays_on_registry
 from swarm_client.resources.stack_variables import list_variables, read_variables
 from swarm_client.rules.findings import Finding
 
@@ -93,6 +92,9 @@ def _roll_back(session: Session, options: argparse.Namespace, output: Output, re
     data_advice = advise_data_restore(changing.state.history, entry.number, changing.state.volumes, kept, state.level)
     plan.notes += data_advice
     services = changing.services(not options.no_registry_auth)
+    needing_logins = _list_needing_logins(plan)
+    for change in needing_logins:
+        services.log_in(patch.Plan(change.spec, change.before, change.after), read(change.current, "Spec"))
     pull = None if options.dry_run else partial(pull_to_manager, services, tell=output.line)
     plan.findings += databases.check_databases(services, changing.state, plan, prefix_service, pull)
     about = ", ".join(filter(None, (format_local_time(entry.created_at), entry.user, entry.commit)))
@@ -115,7 +117,7 @@ def _roll_back(session: Session, options: argparse.Namespace, output: Output, re
         return
     output.confirm("Roll back?", options.yes or not plan.changes)
     with changing.recorded("succeeded", Origin(commit=entry.commit, restores=entry.number)):
-        changing.apply(plan, logins=_needs_logins(plan) and not options.no_registry_auth)
+        changing.apply(plan, logins=bool(needing_logins) and not options.no_registry_auth)
     restored = [it for it in stack.listed() if stack.short(it) in plan.needs]
     output.warn(folder_reading.check_merged_files(stack.client, stack.name, restored))
     output.warn(await_spares(stack.client, changing.state, options.timeout, tell=output.line))
@@ -141,7 +143,7 @@ def _missing_images(services: Services, plan: Plan) -> Iterator[Finding]:
         yield Finding(NO_IMAGE, image, f"no host has {image}, and it cannot be pulled", remedy)
 
 
-def _needs_logins(plan: Plan) -> bool:
-    """Otherwise the services keep their credentials, which are known to work."""
-    pairs = [(read(it.current, f"Spec.{IMAGE}"), read(it.spec, IMAGE)) for it in plan.services.values()]
-    return any(not now or parse_registry(now) != parse_registry(then) for now, then in pairs)
+def _list_needing_logins(plan: Plan) -> list[DeclareService]:
+    """Return the services that are new or change their registry. The others keep credentials that are known to work."""
+    changes = plan.services.values()
+    return [it for it in changes if not stays_on_registry(read(it.spec, IMAGE), read(it.current, "Spec"))]

@@ -183,3 +183,114 @@ async def test_only_a_login_that_has_read_the_image_replaces_the_stored_one(
     registry[pinned] = build("a", "amd64", StandIn="cached")  # a host has answered, and not the registry
     await deploy_as("deploy", "third")
     assert stored_login(shop.door)["password"] == "second"
+
+
+PUBLIC = "registry.test:5000/public:1"
+
+
+class Hub:
+    """A registry that gives "public" and official images to anybody, and refuses the password "dead" for all images."""
+
+    def __init__(self, folder):
+        self._folder = folder
+        self.is_limited = False
+        self.anonymous_requests = 0
+
+    def sign_in(self, password):
+        login = {"username": "deploy", "password": password}
+        auths = dict.fromkeys((LOGIN["registry"], "other.test", "docker.io"), login)
+        (self._folder / "config.json").write_text(json.dumps({"auths": auths}))
+
+    def answer(self, image, header):
+        is_public = "public" in image or "/" not in image
+        password = decoded(header).get("password") if header else None
+        self.anonymous_requests += not password
+        if self.is_limited and not password:
+            return 429, b'{"message": "toomanyrequests"}'
+        if not is_public and password in (None, "dead"):
+            return 401, b'{"message": "unauthorized"}'
+        refusal = {"LoginError": "unauthorized"} if password == "dead" else {}  # the manager has asked again
+        return 200, json.dumps(build("a", "amd64", **refusal)).encode()
+
+
+@pytest.fixture
+def hub(monkeypatch, docker_folder):
+    found, exchange = Hub(docker_folder), client.Client.exchange
+
+    def answer(self, method, target, payload, headers):
+        if not target.startswith("/distribution/"):
+            return exchange(self, method, target, payload, headers)
+        return found.answer(target[len("/distribution/") : -len("/json")], headers.get("X-Registry-Auth"))
+
+    monkeypatch.setattr(client.Client, "exchange", answer)
+    monkeypatch.setattr(
+        Connection,
+        "exchange",
+        lambda self, *request: answer(client.Client(self.path.removeprefix("unix://")), *request),
+    )
+    found.sign_in("first")
+    return found
+
+
+def stored_password(shop):
+    return (stored_login(shop.door) or {}).get("password")
+
+
+@pytest.mark.parametrize(
+    ("image", "is_limited", "is_stored"),
+    [(PUBLIC, False, False), ("postgres:17", False, False), (IMAGE, False, True), (PUBLIC, True, True)],
+)
+async def test_a_found_login_is_stored_and_planned_unless_the_image_is_seen_to_be_public(
+    shop, hub, image, is_limited, is_stored
+):
+    hub.is_limited = is_limited
+    plan = await shop.deploy(1, image=image)
+    assert stored_password(shop) == ("first" if is_stored else None)
+    assert ("registry_auth: your login for registry.test:5000" in plan) is is_stored and "first" not in plan
+    assert hub.anonymous_requests == 1
+    hub.is_limited = False
+    assert "no changes" in await shop("deploy")
+
+
+async def test_an_unchanged_official_image_costs_no_anonymous_request(shop, hub):
+    await shop.deploy(1, image="postgres:17")
+    hub.is_limited = True
+    assert "no changes" in await shop("deploy") and hub.anonymous_requests == 1
+
+
+async def test_a_requested_login_is_stored_for_a_public_image_and_no_found_one_replaces_it(shop, hub):
+    await shop.deploy(1, image=PUBLIC)
+    assert "keeps running" in await shop("deploy --with-registry-auth") and stored_password(shop) == "first"
+    hub.sign_in("second")
+    assert "no changes" in await shop("deploy")
+    await shop.deploy(2, image=PUBLIC)
+    assert stored_password(shop) == "first"
+
+
+async def test_a_module_stores_the_login_that_it_is_asked_for(swarm, module, hub):
+    await module("swarm_service", name="web", image=PUBLIC, with_registry_auth=True, wait=False)
+    assert stored_login(swarm)["password"] == "first" and not hub.anonymous_requests
+
+
+async def test_agents_that_never_pull_without_the_stored_login_get_it_renewed(shop, hub, monkeypatch):
+    shop.write(1, image=PUBLIC)
+    await shop("deploy --with-registry-auth")
+    monkeypatch.setattr("swarm_client.deploy.reading.ANONYMOUS_RETRY_LEVEL", 1000)
+    hub.sign_in("second")
+    await shop("deploy")
+    assert stored_password(shop) == "second"
+
+
+async def test_a_login_that_the_registry_has_refused_replaces_none(shop, hub):
+    shop.write(1, image=PUBLIC)
+    await shop("deploy --with-registry-auth")
+    hub.sign_in("dead")
+    assert "not stored" in await shop("deploy --with-registry-auth") and stored_password(shop) == "first"
+
+
+async def test_a_login_does_not_follow_a_service_to_another_registry_and_returns_with_a_rollback(shop, hub):
+    await shop.deploy(1, image=IMAGE)
+    await shop.deploy(2, image="other.test/public")
+    assert stored_password(shop) is None and registry_logins.LOGIN_LABEL not in shop.spec().labels
+    assert "registry_auth: your login" in await shop("rollback --yes") and stored_password(shop) == "first"
+    assert "registry_auth" not in await shop("rollback 2 --yes") and stored_password(shop) is None

@@ -80,6 +80,7 @@ class Cluster:
         allow_older: bool = False,
         allow_local: bool = False,
         allow_database_change: bool = False,
+        with_registry_auth: bool = False,
     ) -> Result:
         """Build and deploy the Compose project in `folder` as `swarm deploy` does, and wait until it runs.
         `timeout` is in seconds. Raises ClientError."""
@@ -88,6 +89,7 @@ class Cluster:
         _check_texts(folder=_convert_path(folder), name=name, preview=preview)
         switches = {"prune": prune, "dry_run": dry_run, "allow_database_change": allow_database_change}
         switches |= {"allow_empty": allow_empty, "allow_older": allow_older, "allow_local": allow_local}
+        switches |= {"with_registry_auth": with_registry_auth}
         _check_options(timeout, **switches)
         if not isinstance(allow, (list, tuple)) or not all(isinstance(it, str) for it in allow):
             raise ClientError("allow must be a list of strings")

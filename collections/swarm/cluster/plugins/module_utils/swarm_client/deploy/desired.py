@@ -238,6 +238,8 @@ class Options:
 def assemble_options(given: Mapping[str, Any], desired: Desired, origin: Origin, **own: Any) -> Options:
     """Return the options of the command, the module or the Python API. `own` are fields that only one of them sets."""
     pull = bool(given.get("pull"))
+    is_requested = given.get("with_registry_auth")
+    logins = LoginOptions(use_docker=not given.get("no_registry_auth"), only_if_needed=not is_requested)
     options = Options(
         prune=given["prune"],
         resolve_image="always" if pull else given.get("resolve_image", "changed"),
@@ -249,7 +251,7 @@ def assemble_options(given: Mapping[str, Any], desired: Desired, origin: Origin,
         keep_project=given.get("keep_project", ()),
         prefers_project=bool(desired.preview),
         origin=limit_origin(origin, desired.named),
-        logins=LoginOptions(use_docker=not given.get("no_registry_auth")),
+        logins=logins,
     )
     options = replace(options, **own)
     return replace(options, prune=True) if desired.preview and not desired.named else options

@@ -13,7 +13,7 @@ from ..api.reading import Access
 from ..resources import history, networks, patch, volumes
 from ..resources.image_copies import list_image_hosts
 from ..resources.patch import labels_of, read, write
-from ..resources.registry_logins import LOGIN_LABEL
+from ..resources.registry_logins import ANONYMOUS_RETRY_LEVEL, LOGIN_LABEL
 from ..resources.service import IMAGE, PLATFORMS, Services
 from ..resources.service_values import image_name
 from ..resources.stack import KINDS, NAMESPACE
@@ -225,6 +225,7 @@ def _resolve_image(services: Services, desired: Desired, short: str, state: Stat
         reference = (
             choose_reference(own, own if desired.preview else declared, built["Id"], old, options) if built else ""
         )
+        services.note_build(reference)
         return Image(reference, platforms.find_build_platforms(step["build"], desired, state))
     is_same = old == declared if "@" in declared else image_name(old) == image_name(declared)
     pin = patch.Plan({"Labels": labels_of(current or {})}, after={} if is_same else {"image": declared})
@@ -238,5 +239,5 @@ def _resolve_image(services: Services, desired: Desired, short: str, state: Stat
         copy = services.find_local_image(image_name(declared))
         resolve = "always" if copy else "changed"
     services.pin(pin, current, declared, resolve, given["placement"]["platforms"], copy)
-    services.log_in(pin, current)
+    services.log_in(pin, current, renews=state.level < ANONYMOUS_RETRY_LEVEL)
     return Image(read(pin.wanted, IMAGE), read(pin.wanted, PLATFORMS), pin.wanted["Labels"].get(LOGIN_LABEL, ""))

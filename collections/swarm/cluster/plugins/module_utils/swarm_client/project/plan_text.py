@@ -28,6 +28,8 @@ from ..deploy.progress import CRON_LABEL
 from ..deploy.state import SLOT
 from ..resources.origins import Origin
 from ..resources.patch import labels_of, read
+from ..resources.registry_logins import parse_registry
+from ..resources.service import IMAGE
 from ..resources.service_values import mode_of
 from ..rules.folders import is_inside
 from ..rules.label_rules import Place
@@ -94,6 +96,8 @@ def _format_change(change: Change) -> Iterator[str]:
             yield from (f"+     {key}: {_format_value(new[key])}" for key in _NEW_SERVICE if new.get(key))
             labels = filter(_is_of_interest, new["labels"])
             yield from (f"+     {name}: {new['labels'][name]}" for name in labels)
+            if "registry_auth" in new:
+                yield f"+     registry_auth: {_describe_login(change.spec)}"
         case DeclareService():
             yield f"~ service {change.name}{_describe_effect(change)}"
             for key, value in change.after.items():
@@ -103,9 +107,15 @@ def _format_change(change: Change) -> Iterator[str]:
                         _describe_mounts(old, read(change.current, "Spec")),
                         _describe_mounts(value, change.spec),
                     )
+                elif key == "registry_auth":
+                    value = _describe_login(change.spec)
                 yield from _diff_option(key, old, value)
             if needs_double_room(change):
                 yield "      It switches all replicas at once, so it needs room for twice the replicas."
+
+
+def _describe_login(spec: Json) -> str:
+    return f"your login for {parse_registry(read(spec, IMAGE))}, which the cluster stores"
 
 
 def _describe_mounts(mounts: list[str] | None, spec: Json) -> list[str]:

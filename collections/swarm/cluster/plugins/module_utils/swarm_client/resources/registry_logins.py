@@ -21,6 +21,7 @@ from .blobs import fingerprint
 HUB = "docker.io"
 HUB_SERVER = "https://index.docker.io/v1/"  # Docker Hub's name in config.json and in credential helpers
 LOGIN_LABEL = "swarm.cluster.registry_login"
+ANONYMOUS_RETRY_LEVEL = 8  # from this level on, hosts pull without a login that the registry refuses
 HELPER_SECONDS = 60  # a helper may ask for a passphrase
 _LOGINS = {
     "type": "list",
@@ -53,11 +54,12 @@ class Login:
 
 @dataclass(frozen=True)
 class LoginOptions:
-    """Which credentials a run may use."""
+    """Which credentials a run may use. `only_if_needed`: nobody has asked to store the logins of `docker login`."""
 
     declared: tuple[Login, ...] = ()
     use_docker: bool = False
     controller_headers: tuple[str, ...] = field(default=(), repr=False)
+    only_if_needed: bool = False
 
     @classmethod
     def from_params(cls, params: Mapping[str, Any]) -> LoginOptions:
@@ -177,6 +179,7 @@ class Logins:
     def __init__(self, options: LoginOptions, warnings: list[str]) -> None:
         self._warnings = warnings
         self._use_docker = options.use_docker
+        self._only_if_needed = options.only_if_needed
         self._headers = {normalize_registry(login.registry): encode_login(login) for login in options.declared}
         self._declared = set(self._headers)
         self._controller = {
@@ -195,6 +198,10 @@ class Logins:
     def is_declared(self, image: str) -> bool:
         """Return whether `registry_auth` names the login for an image. Any other login was found on a machine."""
         return parse_registry(image) in self._declared
+
+    def is_requested(self, image: str) -> bool:
+        """Return whether the user wants the login stored, even if the image does not need it."""
+        return not self._only_if_needed or self.is_declared(image)
 
     def _read_login_header(self, registry: str) -> str:
         try:

@@ -10,10 +10,11 @@ from ..api.errors import ApiError, ClientError, Unreachable
 from ..api.polling import poll
 from ..api.reading import Access
 from ..rules.job_labels import CRON, ON_DEMAND, ON_DEMAND_LEVEL, keep_waiting
+from ..rules.programs import BUILDS
 from ..rules.values import SECOND, text_of, texts
 from . import blobs, jobs, rollout, volumes
 from .patch import Option, Plan, describe_leftovers, labels_of, plan, read, write
-from .registry_logins import LOGIN_LABEL, LoginOptions, Logins, parse_registry
+from .registry_logins import LOGIN_LABEL, Login, LoginOptions, Logins, encode_login, parse_registry
 from .service_table import OPTIONS
 from .service_values import (
     BLANKS,
@@ -97,6 +98,16 @@ def _set_login(spec, login):
     spec["Labels"] = {**(spec.get("Labels") or {}), LOGIN_LABEL: login}
 
 
+def stays_on_registry(image: str, current: Json | None) -> bool:
+    """Return whether a service exists, and its image so far is from the same registry. `current` is its spec."""
+    return current is not None and parse_registry(read(current, IMAGE) or "") == parse_registry(image)
+
+
+def _is_bare(image: str) -> bool:
+    """Return whether the name is like "postgres". Docker Hub has only official images, all public, under such names."""
+    return "/" not in image
+
+
 def platforms_of(answer):
     """Return the platforms in a response of /distribution, as the docker CLI puts them into a spec."""
     pairs = [(item.get("os") or "", item.get("architecture") or "") for item in answer.get("Platforms") or []]
@@ -143,6 +154,7 @@ class Services:
         self.unresolved = {}  # by image: the warning about its failed lookup, and what a refusal leaves of it
         self.failures = {}  # by image: why its registry did not resolve it, as a ClientError
         self._answers = {}
+        self._login_needs = {}  # by a spec's image: whether hosts may need a login to get it
 
     def find(self, name):
         """Return the service with exactly this name, or None."""
@@ -182,9 +194,15 @@ class Services:
         return {**params, "labels": {**given, volumes.LABEL: label}} if default == volumes.MANAGED else params
 
     def client_for(self, image):
-        """Return a client that sends the credentials for the image's registry, if there are any."""
+        """Return a client that sends the credentials for the image's registry, unless the image needs none and the
+        registry has refused them."""
         header = self.logins.find_header(image)
-        return self.client.with_login(header) if header else self.client
+        is_refused = self._recall_answer(image).get("LoginError")
+        return self.client.with_login(header) if header and not is_refused else self.client
+
+    def _recall_answer(self, image: str) -> Json:
+        """Return what `look_up` has learned about an image in this run, or {}."""
+        return self._answers.get(image) or self._answers.get(image_name(image)) or {}
 
     def look_up(self, image, otherwise):
         """Ask what an image name means. If that fails, warn with the consequence `otherwise` and return {}."""
@@ -244,6 +262,8 @@ class Services:
             otherwise = "The service keeps its present build." if digest else "Hosts may run different builds, or none."
             answer = copy or self.look_up(name, otherwise)
             found = read(answer, "Descriptor.digest")
+            if answer.get("StandIn"):  # no registry has answered, so none can tell whether the image is public
+                self._login_needs[f"{name}@{found}"] = answer["StandIn"] != "built" or not _is_bare(name)
             if found in (None, digest):
                 return
             write(change.wanted, IMAGE, f"{name}@{found}")
@@ -268,12 +288,18 @@ class Services:
                 return
         write(spec, PLATFORMS, platforms)
 
-    def log_in(self, change, current):
-        """Plan an update if the service does not have the given credentials yet. It replaces no running task."""
+    def log_in(self, change, current, renews=False):
+        """Plan an update if the service should get credentials that it lacks. It replaces no running task. With
+        `renews`, a stored login is replaced even if the image needs none."""
         image = read(change.wanted, IMAGE) or ""
         header = self.logins.find_header(image)
         stored = (change.wanted.get("Labels") or {}).get(LOGIN_LABEL, "")
         if header and (label := self.logins.make_label(header, stored)) != stored:
+            stays = stays_on_registry(image, current)
+            if not (renews and stored and stays) and not self._should_store_login(image, current):
+                if not stays:  # `send` erases the login for the former registry
+                    change.wanted.get("Labels", {}).pop(LOGIN_LABEL, None)
+                return
             if self._needs_proof(image, current) and (failure := self._try_login(image)):
                 warning = (
                     f"your Docker login for {parse_registry(image)} is not stored for {image_name(image)}, because it "
@@ -284,30 +310,58 @@ class Services:
             _set_login(change.wanted, label)
             change.after["registry_auth"] = "(new credentials)"
 
+    def note_build(self, image: str) -> None:
+        """Record that the deployment builds this image. Hosts get it from each other, without a login."""
+        self._login_needs[image] = False
+
+    def _should_store_login(self, image: str, current: Json | None) -> bool:
+        """Return whether the user has asked for that, or the image may need a login. One that we only found may be
+        Docker Desktop's own token, which can also write and delete."""
+        if self.logins.is_requested(image):
+            return True
+        # Docker Hub counts each lookup as a pull, so an official image is not asked about at each deployment.
+        if image.startswith(BUILDS) or (_is_bare(image) and image == read(current, IMAGE)):
+            return False
+        if image not in self._login_needs:  # so the plan and the change agree
+            self._login_needs[image] = not self._is_public(image)
+        return bool(self._login_needs[image])
+
+    def _is_public(self, image: str) -> bool:
+        """Return whether the registry resolves an image without a login. Without its answer, that is False."""
+        if self._recall_answer(image).get("LoginError"):
+            return True
+        try:
+            return not self.client.get(f"/distribution/{image}/json").get("StandIn")
+        except (ApiError, Unreachable):
+            return False
+
     def _needs_proof(self, image, current):
         """Return whether this machine's login could replace a better one. GitHub's runners have a login of their own,
         and the docker CLI stores a login without our label."""
-        is_same_registry = current is not None and parse_registry(read(current, IMAGE) or "") == parse_registry(image)
-        return is_same_registry and not self.logins.is_declared(image)
+        return stays_on_registry(image, current) and not self.logins.is_declared(image)
 
     def _try_login(self, image):
         """Return why the registry does not give an image to this machine's login, or "" if it does."""
-        answer = self._answers.get(image) or self._answers.get(image_name(image))
         try:
-            answer = answer or self.client_for(image).get(f"/distribution/{image}/json")
+            answer = self._recall_answer(image) or self.client_for(image).get(f"/distribution/{image}/json")
         except ApiError as error:
             return " ".join(error.reason.split()).rstrip(".")
-        return "only a host's copy was found" if answer.get("StandIn") else ""
+        return "only a host's copy was found" if answer.get("StandIn") else answer.get("LoginError", "")
 
     def _choose_sender(self, service, spec):
         """Return the client that declares a service. The cluster stores any login that it sends, so a login that needs
         a proof goes only with the label that `log_in` has set."""
         image, label = read(spec, IMAGE) or "", _without_login(spec)[1]
-        header = self.logins.find_header(image)
-        if header and self._needs_proof(image, read(service, "Spec")):
+        header, current = self.logins.find_header(image), read(service, "Spec")
+        if not header:
+            return self.client
+        if self._needs_proof(image, current):
             is_proven = label and self.logins.make_label(header, label) == label
-            return self.client_for(image) if is_proven else self.client
-        return self.client_for(image)
+            return self.client.with_login(header) if is_proven else self.client
+        if self._should_store_login(image, current):
+            return self.client.with_login(header)
+        # An update without a header keeps the stored login, and hosts would send that to the new registry.
+        return self.client.with_login(encode_login(Login(parse_registry(image)))) if current else self.client
 
     def send(self, service, spec, shares_routes=False):
         """Create the service, or update the one that was read. Records the server's warnings."""

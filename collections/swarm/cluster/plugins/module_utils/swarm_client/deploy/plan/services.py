@@ -6,7 +6,7 @@ from ...api.answers import Json
 from ...resources import patch, volumes
 from ...resources.patch import labels_of, read, write
 from ...resources.registry_logins import LOGIN_LABEL
-from ...resources.service import IMAGE, PLATFORMS, REFERENCES, force, reference_to, service_plan
+from ...resources.service import IMAGE, PLATFORMS, REFERENCES, force, reference_to, service_plan, stays_on_registry
 from ...resources.service_values import image_name
 from ...resources.stack import PAUSED, full_params
 from ...rules.job_labels import CRON, ON_DEMAND
@@ -112,6 +112,8 @@ def _declare_service(
     change, login = _plan_spec(name, params, current, state.images[short]), state.images[short].login
     if login and login != labels_of(current or {}).get(LOGIN_LABEL) and (change.changed or not is_old_job):
         change.wanted["Labels"][LOGIN_LABEL], change.after["registry_auth"] = login, "(new credentials)"
+    elif not login and not stays_on_registry(read(change.wanted, IMAGE), current):
+        change.wanted["Labels"].pop(LOGIN_LABEL, None)
     before, after = dict(change.before), dict(change.after)
     if repeat is Repeat.PAUSED and change.changed:  # any update ends the pause
         repeat = None

@@ -15,6 +15,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from swarm_agent.model.stack.access import USER, ManagerLogin
+from swarm_client.rules.ssh_settings import read_ssh_settings
 
 from .authorized_keys import FILE
 
@@ -60,17 +61,9 @@ def _ask_sshd() -> SshdSettings:
         command = [sshd, mode, "-C", f"user={USER}"]
         done = subprocess.run(command, capture_output=True, errors="replace", timeout=SSHD_TIMEOUT, check=False)
         if not done.returncode:
-            return read_settings(done.stdout)
+            return read_ssh_settings(done.stdout)
         first_error = first_error or done.stderr.strip() or f"exit code {done.returncode}"
     raise subprocess.SubprocessError(first_error)
-
-
-def read_settings(output: str) -> SshdSettings:
-    settings: dict[str, list[str]] = {}
-    for line in output.splitlines():
-        keyword, _, value = line.partition(" ")
-        settings.setdefault(keyword, []).append(value)
-    return settings
 
 
 def judge(settings: SshdSettings) -> tuple[list[str], list[str]]:

@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from swarm_client.api.errors import ClientError, convert_error
+from swarm_client.rules.ssh_settings import read_ssh_settings
 
 from .server import Server
 
@@ -52,8 +53,8 @@ def changed_key(server: Server, folder: Path) -> NewKey | None:
 
 def trust(server: Server, key: NewKey) -> None:
     """Put the key in the place of the server's former ones. ssh-keygen keeps the old file as NAME.old."""
-    settings = dict(line.partition(" ")[::2] for line in _ssh(server, "-G").stdout.splitlines())
-    files = [Path(name).expanduser() for name in settings["userknownhostsfile"].split()]
+    settings = read_ssh_settings(_ssh(server, "-G").stdout)
+    files = [Path(name).expanduser() for name in settings["userknownhostsfile"][0].split()]
     name = key.line.split()[0]
     for file in filter(Path.is_file, files):
         if (done := _run("ssh-keygen", "-R", name, "-f", str(file))).returncode:

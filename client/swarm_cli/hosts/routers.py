@@ -13,6 +13,7 @@ from typing import NamedTuple
 
 from swarm_agent.model.routing.routes import HEALTH_PATH
 from swarm_client.api.polling import poll
+from swarm_client.rules.ssh_settings import has_ssh_proxy, read_ssh_settings
 
 from .server import Server
 
@@ -33,13 +34,12 @@ def direct_address(server: Server) -> str:
     """The name or address to which ssh connects; "" if it goes through a bastion or a tunnel."""
     words = ["ssh", "-G", *server.ssh_arguments]
     listed = subprocess.run(words, capture_output=True, encoding="utf-8", errors="replace", stdin=subprocess.DEVNULL)
-    settings = {key: value for key, _, value in (line.partition(" ") for line in listed.stdout.splitlines())}
-    address = settings.get("hostname", server.address)
+    settings = read_ssh_settings(listed.stdout)
+    address = settings.get("hostname", [server.address])[0]
     is_local = address == "localhost"
     with contextlib.suppress(ValueError):
         is_local = ipaddress.ip_address(address).is_loopback
-    has_proxy = any(settings.get(key, "none") != "none" for key in ("proxyjump", "proxycommand"))
-    return "" if is_local or has_proxy else address
+    return "" if is_local or has_ssh_proxy(settings) else address
 
 
 def ask_once(address: str, port: int, speaks_http: bool) -> str:

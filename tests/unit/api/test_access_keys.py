@@ -26,6 +26,7 @@ from swarm_agent.system.background import end
 from swarm_cli import swarmctl as main
 from swarm_client.api.client import Client
 from swarm_client.api.errors import ClientError
+from swarm_client.rules.ssh_settings import read_ssh_settings
 from tests.support.waiting import until
 from tests.unit.api.kit import NODE_ID, Door
 from tests.unit.collection.conftest import run_module
@@ -199,6 +200,25 @@ async def test_a_manager_that_does_not_answer_is_not_called_ok(manager: Door) ->
         assert not any(it in printed.getvalue() for it in ("allow them", "SWARM_KNOWN_HOSTS", "KnownHosts"))
 
 
+def test_the_keywords_of_sshd_may_have_mixed_case(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The lines are those of OpenSSH 10.5."""
+    printed = f"""Port 2222
+ListenAddress [::]:2222
+PubkeyAuthentication yes
+ForceCommand none
+ChrootDirectory none
+AuthorizedKeysFile .ssh/authorized_keys .ssh/authorized_keys2
+HostKey {tmp_path}/Key
+AuthenticationMethods any"""
+    (tmp_path / "Key").touch()
+    (tmp_path / "Key.pub").write_text(HOST_KEY)
+    (tmp_path / "sshd").write_text(f"#!/bin/sh\necho '{printed}'\n")
+    (tmp_path / "sshd").chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path))
+    monkeypatch.setattr(ssh_login, "_problems_of_user", list)
+    assert ssh_login.check() == ManagerLogin(port=2222, host_keys=[HOST_KEY])
+
+
 def test_a_slow_sshd_is_named_in_plain_words(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (tmp_path / "sshd").write_text("#!/bin/sh\nexec /bin/sleep 5\n")
     (tmp_path / "sshd").chmod(0o755)
@@ -235,7 +255,7 @@ USUAL = "pubkeyauthentication yes\nauthenticationmethods any\nauthorizedkeysfile
     ],
 )
 def test_the_settings_of_sshd_are_judged(output: str, problem: str, doubt: str) -> None:
-    for found, expected in zip(ssh_login.judge(ssh_login.read_settings(output)), (problem, doubt), strict=True):
+    for found, expected in zip(ssh_login.judge(read_ssh_settings(output)), (problem, doubt), strict=True):
         assert [expected in text for text in found] == ([True] if expected else [])
 
 

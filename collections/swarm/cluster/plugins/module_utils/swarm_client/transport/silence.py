@@ -14,6 +14,7 @@ import threading
 from collections.abc import Sequence
 
 from ..api.errors import ClientError
+from ..rules.ssh_settings import has_ssh_proxy, read_ssh_settings
 from .endpoint import Endpoint
 from .tunnel import parse_ssh_login
 
@@ -53,8 +54,7 @@ def resolve_ssh_address(endpoint: Endpoint) -> tuple[str, int] | None:
     try:
         command = ["ssh", "-G", *parse_ssh_login(endpoint.url)]
         told = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False).stdout
-        settings = dict(line.partition(" ")[::2] for line in told.splitlines())
-        is_direct = all(settings.get(name, "none") == "none" for name in ("proxycommand", "proxyjump"))
-        return (settings["hostname"], int(settings["port"])) if is_direct else None
+        settings = read_ssh_settings(told)
+        return None if has_ssh_proxy(settings) else (settings["hostname"][0], int(settings["port"][0]))
     except (ClientError, OSError, KeyError, ValueError):
         return None

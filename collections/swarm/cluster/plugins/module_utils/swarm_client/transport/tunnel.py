@@ -24,6 +24,7 @@ from urllib.parse import urlsplit
 from ..api.client import Client
 from ..api.errors import ApiError, ClientError
 from ..rules.hosts import NO_PYTHON
+from ..rules.ssh_settings import read_ssh_settings
 from .identity import KEY, has_passphrase
 
 _LONGEST_FOLDER = 55  # a socket's path has 104 bytes on macOS, and ssh appends 17 to its control socket's
@@ -238,7 +239,7 @@ class KeyTunnel(Tunnel):
         """Return the name of a key with a passphrase among those that ssh tries, or ""."""
         command = [*self._ssh, "-G", *self._login]
         settings = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False).stdout
-        paths = [line.partition(" ")[2] for line in settings.splitlines() if line.startswith("identityfile ")]
+        paths = read_ssh_settings(settings).get("identityfile", [])
         if KEY in os.environ:
             return KEY if any(map(has_passphrase, paths[:1])) else ""
         return next(filter(has_passphrase, paths), "")

@@ -58,8 +58,21 @@ def default_search(daemon_json: Path = DAEMON_JSON, pid_file: Path = ENGINE_PID)
     engine = _engine_options(daemon_json, pid_file)
     is_resolved = of_file(RESOLV_CONF) == [_RESOLVED_STUB] and RESOLVED_CONF.exists()
     text = _read(RESOLVED_CONF if is_resolved else RESOLV_CONF).decode(errors="replace")
-    last_lines = {words[0]: words[1:] for line in text.splitlines() if (words := line.partition("#")[0].split())}
-    return engine.dns_search or last_lines.get("search", []), engine.dns_opts or last_lines.get("options", [])
+    search, options = _read_search_and_options(text)
+    return engine.dns_search or search, engine.dns_opts or options
+
+
+def _read_search_and_options(text: str) -> tuple[list[str], list[str]]:
+    """Read a resolv.conf as the engine does: the last `search` or `domain` counts, and all `options` add up."""
+    search: list[str] = []
+    options: list[str] = []
+    for line in text.splitlines():
+        match line.split():
+            case ["search" | "domain", *domains] if domains:
+                search = domains
+            case ["options", *more]:
+                options += more
+    return search, options
 
 
 def sets_ndots(options: Sequence[str]) -> bool:

@@ -51,13 +51,28 @@ def host_files(tmp_path, monkeypatch):
         monkeypatch.setattr(resolvers, name, tmp_path / name)
     monkeypatch.setattr(resolvers, "of_engine", list)
     resolvers.RESOLV_CONF.write_text("nameserver 127.0.0.53\noptions edns0\nsearch .\n")
-    resolvers.RESOLVED_CONF.write_text("nameserver 2001:db8::1\nnameserver 192.0.2.1\nsearch corp.test # from DHCP\n")
+    resolvers.RESOLVED_CONF.write_text("nameserver 2001:db8::1\nnameserver 192.0.2.1\n# DHCP\nsearch corp.test\n")
     return tmp_path
 
 
 def test_containers_get_the_settings_behind_systemd_resolved(host_files):
     assert resolvers.for_containers() == ["192.0.2.1"]
     assert resolvers.default_search(host_files / "daemon.json", host_files / "pid") == (["corp.test"], [])
+
+
+@pytest.mark.parametrize(
+    ("text", "search", "options"),
+    [
+        ("options ndots:2\noptions rotate edns0\noptions", [], ["ndots:2", "rotate", "edns0"]),
+        ("domain a.test", ["a.test"], []),
+        ("domain a.test\r\n  search\tb.test c.test\r\nsearch\r\n", ["b.test", "c.test"], []),
+        ("search b.test\ndomain a.test\n#search c.test\n; options rotate", ["a.test"], []),
+        ("options rotate # ndots:2", [], ["rotate", "#", "ndots:2"]),  # only whole lines are comments
+    ],
+)
+def test_the_hosts_file_is_read_as_the_engine_reads_it(host_files, text, search, options):
+    resolvers.RESOLV_CONF.write_text(text)
+    assert resolvers.default_search(host_files / "daemon.json", host_files / "pid") == (search, options)
 
 
 def test_the_engines_options_replace_the_hosts_settings(host_files):

@@ -72,7 +72,7 @@ def ip_list(*words):
 
 def uses(engine_dns):
     """The addresses, gateways, routes and DNS servers that the host uses outside the cluster."""
-    resolvers = {path: re.findall(r"^nameserver\s+(\S+)", contents(path), re.MULTILINE) for path in RESOLVER_FILES}
+    resolvers = {path: re.findall(r"(?m)^[ \t]*nameserver[ \t]+(\S+)", contents(path)) for path in RESOLVER_FILES}
     resolvers["the engine's option dns"] = (
         [str(server) for server in engine_dns] if isinstance(engine_dns, list) else []
     )

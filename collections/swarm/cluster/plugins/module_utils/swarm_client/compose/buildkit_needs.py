@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 
-from .dockerfile import list_instructions, split_lines
+from .dockerfile import list_instructions
 
 _KEYS_OF_OPTIONS = {
     "--secret": "build.secrets",
@@ -19,7 +19,6 @@ _KEYS_OF_OPTIONS = {
 }
 _CLASSIC_FLAGS = ("--from", "--chown")
 _OTHER_FRONTEND = re.compile(r"(?i)(#.*=.*\n)*#\s*syntax\s*=(?!.*docker/dockerfile)")
-_HEREDOC = re.compile(r"""(?:^|\s)\d*<<-?\s*["'\\]?([^\s<"']+)""")
 _GIT_SOURCE = re.compile(r"""(?:^|[\s"])(git@|git://|ssh://|https?://\S+\.git[#?\s"])""")
 _PLATFORM_VARIABLE = re.compile(r"\$\{?((?:TARGET|BUILD)(?:PLATFORM|OS|ARCH))\b(?!:?-)")
 
@@ -32,17 +31,16 @@ def find_buildkit_need(dockerfile: str, arguments: Sequence[str]) -> str:
             return key
     if _OTHER_FRONTEND.match(dockerfile):
         return "the Dockerfile's syntax line"
-    lines = split_lines(dockerfile)
     assigned = set(re.findall(r"(\w+)=", " ".join(arguments)))
-    for number, verb, text in list_instructions(lines, options.get("--target", "")):
+    for number, verb, text, has_heredoc in list_instructions(dockerfile, options.get("--target", "")):
         assigned.update(re.findall(r"(\w+)=(?!\"?\$\{?\1)", text))
         empty_variables = [name for name in _PLATFORM_VARIABLE.findall(text) if name not in assigned]
-        if feature := _find_new_syntax(verb, text, lines[number:]) or next(iter(empty_variables), ""):
+        if feature := _find_new_syntax(verb, text, has_heredoc) or next(iter(empty_variables), ""):
             return f"{feature} in line {number} of the Dockerfile"
     return ""
 
 
-def _find_new_syntax(verb: str, text: str, later_lines: Sequence[str]) -> str:
+def _find_new_syntax(verb: str, text: str, has_heredoc: bool) -> str:
     if verb not in ("RUN", "COPY", "ADD"):
         return ""
     for word in text.split():
@@ -51,6 +49,6 @@ def _find_new_syntax(verb: str, text: str, later_lines: Sequence[str]) -> str:
             break
         if flag not in _CLASSIC_FLAGS and flag != "--link":  # without its effect, the files are the same
             return f"{verb} {flag}"
-    if any(end in later_lines for end in _HEREDOC.findall(text)):
+    if has_heredoc:
         return "the heredoc"
     return "ADD of a Git repository" if verb == "ADD" and _GIT_SOURCE.search(text) else ""

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import re
+import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from fnmatch import fnmatchcase
+from typing import NamedTuple
 
 from ..deploy.image.build_script import FILES
 from ..resources.service_values import image_name
@@ -14,34 +16,72 @@ _DEFAULT = re.compile(r"""(\w+)=("[^"]*"|'[^']*'|\S*)""")
 _SOURCE = re.compile(r"""(?i)(?:[-=]|, ?)["']?from=([^\s,]+)""")
 _TRIMMED = re.compile(r"\$\{(\w+)(##?|%%?)([^}]*)\}")
 _REPLACED = re.compile(r"\$\{(\w+)(//?)([^/}]+)/([^}]*)\}")
-_SPLIT_WORD = re.compile(r"(?m)^(?![ \t]*#)(.*\S)\\\r?\n(?=[^\s#])")
+_WORD = re.compile(r"""(?:<<[ \t]*|\\.|"(?:\\.|[^"\\])*"|'[^']*'|\S)+""")  # a shell's word; << takes the next one along
+_HEREDOC = re.compile(r"\d*<<(?P<strips_tabs>-?)\s*(?P<name>[^<]+)")
 _DOCKER_HUB = re.compile(r"((index\.)?docker\.io/)?(library/)?")
 
 
-def split_lines(dockerfile: str) -> list[str]:
-    return [line.strip() for line in dockerfile.split("\n")]
+class Instruction(NamedTuple):
+    """`number` is that of its first line. For ONBUILD, `verb` and `text` are those of the instruction after it."""
+
+    number: int
+    verb: str
+    text: str
+    has_heredoc: bool
 
 
-def list_instructions(lines: Sequence[str], target: str = "") -> Iterator[tuple[int, str, str]]:
-    """Yield each instruction's first line number, verb and other text, up to the end of the stage `target`."""
-    escape = "`" if any(re.fullmatch(r"(?i)#\s*escape\s*=\s*`", line) for line in lines[:3]) else "\\"
-    words: list[str] = []
-    first, is_in_target = 0, False
-    for number, line in enumerate(lines, 1):
-        if not line or line.startswith("#"):
+def list_instructions(dockerfile: str, target: str = "") -> Iterator[Instruction]:
+    """Yield the instructions up to the end of the stage `target`. The content of a heredoc has none."""
+    lines = [line.rstrip("\r") for line in dockerfile.split("\n")]
+    escape = "`" if any(re.fullmatch(r"(?i)\s*#\s*escape\s*=\s*`\s*", line) for line in lines[:3]) else "\\"
+    position, is_in_target = 0, False
+    while position < len(lines):
+        if _is_blank_or_comment(lines[position]):
+            position += 1
             continue
-        first = first if words else number
-        words += line.removesuffix(escape).split()
-        if line.endswith(escape):
-            continue
-        verb, words, rest = words[0].upper(), [], words[1:]
+        number = position + 1
+        joined, end = _join_lines(lines, position, escape)
+        verb, *rest = joined.split() or [""]
+        verb = verb.upper()
         if verb == "FROM":
             if is_in_target:
                 return
             is_in_target = [word.lower() for word in rest[-2:]] == ["as", target.lower()]
         if verb == "ONBUILD" and rest:
             verb = rest.pop(0).upper()
-        yield first, verb, " ".join(rest)
+        position = _skip_heredocs(lines, end, joined) if verb in ("RUN", "COPY", "ADD") else end
+        yield Instruction(number, verb, " ".join(rest), has_heredoc=position > end)
+
+
+def _is_blank_or_comment(line: str) -> bool:
+    return line.lstrip()[:1] in ("", "#")
+
+
+def _join_lines(lines: Sequence[str], start: int, escape: str) -> tuple[str, int]:
+    """Return the instruction that begins at an index, and the index after its last line."""
+    joined = ""
+    for position in range(start, len(lines)):
+        if _is_blank_or_comment(lines[position]):
+            continue
+        line = lines[position].rstrip(" \t")
+        if not line.endswith(escape) or line.endswith(escape * 2):
+            return joined + line, position + 1
+        joined += line.removesuffix(escape)
+    return joined, len(lines)
+
+
+def _skip_heredocs(lines: Sequence[str], start: int, instruction: str) -> int:
+    """Return the index after the instruction's heredocs. One without an end is none: the classic builder accepts it,
+    as in `$((1 << 2))`."""
+    position = start
+    for heredoc in filter(None, map(_HEREDOC.fullmatch, _WORD.findall(instruction))):
+        indentation = "\t" if heredoc["strips_tabs"] else ""
+        try:
+            [name] = shlex.split(heredoc["name"])
+            position += [line.lstrip(indentation) for line in lines[position:]].index(name) + 1
+        except ValueError:
+            continue
+    return position
 
 
 def shorten_image_name(name: str) -> str:
@@ -54,7 +94,7 @@ def list_base_images(dockerfile: str, arguments: Sequence[str]) -> tuple[str, ..
     given, contexts = _read_pairs(arguments, "--build-arg="), _read_pairs(arguments, "--build-context=")
     values, copied, stages, has_begun = dict(given), [], set[str](), False
     starts = [source.partition("docker-image://")[2] for source in contexts.values()]
-    for _number, verb, text in list_instructions(split_lines(_SPLIT_WORD.sub(r"\1", dockerfile))):
+    for _number, verb, text, _has_heredoc in list_instructions(dockerfile):
         if verb == "ARG":
             for name, default in _DEFAULT.findall(text):
                 if name not in (values if has_begun else given):  # FROM sees only those before the first stage
@@ -76,7 +116,7 @@ def find_base_image(dockerfile: str, arguments: Sequence[str]) -> str:
     """Return the image on which the result of a build stands. Other stages only contribute files."""
     target = next((it.removeprefix("--target=") for it in arguments if it.startswith("--target=")), "")
     values, base, stages = _read_pairs(arguments, "--build-arg="), "", dict[str, str]()
-    for _number, verb, text in list_instructions(split_lines(_SPLIT_WORD.sub(r"\1", dockerfile)), target):
+    for _number, verb, text, _has_heredoc in list_instructions(dockerfile, target):
         if verb == "ARG" and not base:
             values = {name: _expand_word(default, values) for name, default in _DEFAULT.findall(text)} | values
         elif verb == "FROM":

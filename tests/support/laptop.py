@@ -23,8 +23,10 @@ UID = 200_000 + os.getpid()  # no account and no parallel run has it
 COMMIT = "git add --all && git -c user.name=Test -c user.email=test@example.com commit --quiet --message Change"
 PATIENCE = 600  # seconds for one command on a busy machine
 PIPX = "pipx==1.7.1"  # as in Debian 13
-_PACKAGED = ("pyproject.toml", "LICENSE", "README.md", "agent", "collections", "client", "playbooks", "roles")
-_ALSO_CLONED = ("monitoring", "examples", "galaxy.yml", "meta", "plugins", "site.yml")
+_PACKAGED = (
+    "pyproject.toml", "hatch_build.py", "LICENSE", "README.md", "agent", "collections", "client", "playbooks", "roles",
+)  # fmt: skip
+_ALSO_CLONED = ("monitoring", "examples", "galaxy.yml", "meta", "plugins", "site.yml", ".gitattributes")
 
 
 class Laptop:

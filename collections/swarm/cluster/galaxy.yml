@@ -29,6 +29,7 @@ build_ignore:
   - docs
   - examples
   - execution-environment.yml
+  - hatch_build.py
   - inventories
   - mkdocs.yml
   - molecule

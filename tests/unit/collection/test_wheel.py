@@ -23,8 +23,11 @@ ROOT = Path(__file__).resolve().parents[3]
 @pytest.fixture(scope="module")
 def installed(tmp_path_factory):
     """The collection's folder in the unpacked wheel."""
-    folder = tmp_path_factory.mktemp("wheel")
-    command = [sys.executable, "-m", "pip", "wheel", "--quiet", "--no-deps", "--wheel-dir", folder, ROOT]
+    return unpack_wheel(ROOT, tmp_path_factory.mktemp("wheel"))
+
+
+def unpack_wheel(checkout, folder):
+    command = [sys.executable, "-m", "pip", "wheel", "--quiet", "--no-deps", "--wheel-dir", folder, checkout]
     subprocess.run(command, check=True)
     [wheel] = folder.glob("*.whl")
     with zipfile.ZipFile(wheel) as archive:
@@ -76,6 +79,20 @@ def test_the_wheels_library_needs_only_pyyaml(installed, tmp_path):
 @pytest.fixture(scope="module")
 def repository(tmp_path_factory):
     return Laptop(tmp_path_factory.mktemp("git")).repository()
+
+
+def test_a_clone_of_git_for_windows_gives_the_same_wheel(repository, installed, tmp_path):
+    """Its defaults write each link as a text file, and end lines with CRLF."""
+    settings = ["-c", "core.symlinks=false", "-c", "core.autocrlf=true"]
+    subprocess.run(["git", *settings, "clone", "--quiet", repository, tmp_path / "clone"], check=True)
+    ours, theirs = installed.parents[2], unpack_wheel(tmp_path / "clone", tmp_path / "wheel").parents[2]
+    assert code_in(theirs / "swarm_client") == code_in(ours / "swarm_client")
+    files = [path.relative_to(theirs) for path in theirs.glob("*/**/*") if path.is_file() and path.name != "RECORD"]
+    assert [name for name in files if (theirs / name).read_bytes() != (ours / name).read_bytes()] == []
+
+    editable = [sys.executable, "-m", "pip", "install", "--no-deps", "--target", tmp_path / "target", "--editable"]
+    refused = subprocess.run([*editable, tmp_path / "clone"], capture_output=True, text=True)
+    assert refused.returncode and "core.symlinks=true" in refused.stderr
 
 
 def run_ansible(folder, *words):

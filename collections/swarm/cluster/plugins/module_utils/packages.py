@@ -189,6 +189,19 @@ def engine_choices(manager, names):
     return [names, *OWN_ENGINES.get(manager, [])] if names == ENGINE_PACKAGES[manager] else [names]
 
 
+def _advise_source(packages, name: str, version: str) -> str:
+    """Say how to get a version that the engine's package `name` lacks. No repository adds one to that package."""
+    dockers = ENGINE_PACKAGES["dnf"]  # Docker's own packages have these names for apt too
+    setting = f"set `swarm_upgrade_engine_packages: [{', '.join(dockers)}]` in the inventory"
+    offered = packages.available(dockers[0])
+    if name != dockers[0] and choose(offered, version):
+        return f"Docker's package {dockers[0]} has that version. To replace {name} with it, {setting}."
+    if offered:  # the repository is there
+        return "Choose one of these."
+    replacement = "" if name == dockers[0] else f" and {setting}"
+    return f"Choose one of these, or add Docker's repository{replacement}."
+
+
 def engine_plan(packages, wanted, names, dockerd, docker):
     """Return the engine packages to install: {package: version}, where "" means the default version.
 
@@ -222,8 +235,7 @@ def engine_plan(packages, wanted, names, dockerd, docker):
         if name == names[0] and not offered:
             raise LookupError(
                 f"{packages.manager} cannot find version {version} of {name} on this host. Available versions: "
-                f"{', '.join(packages.available(name)) or 'none'}. Choose one of these, or add the repository that has "
-                "it."
+                f"{', '.join(packages.available(name)) or 'none'}. {_advise_source(packages, name, version)}"
             )
         if offered or (name in names and not found):
             plan[name] = offered

@@ -138,7 +138,8 @@ ROWS = (
     ),
     ("playbooks/*upgrade* agent/requirements.txt", "upgrade_*"),
     ("*netcheck* U/netprobe.py", "netcheck"),
-    ("collections/package.py agent/package.py pyproject.toml", "first_hour one_command laptops"),
+    ("collections/package.py agent/package.py pyproject.toml hatch_build.py", "first_hour one_command laptops"),
+    (".github/workflows/* docs/how-to/pipelines.md docs/how-to/previews.md docs/start/grow.md", "workflows"),
     # The examples and the lab
     ("examples/infrastructure/* */cluster/galaxy.yml playbooks/services.yml", "infrastructure"),
     ("examples/notes/*", "beside_compose story"),

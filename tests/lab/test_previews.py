@@ -13,10 +13,10 @@ from types import SimpleNamespace
 import pytest
 import yaml
 
-from tests.support import deploying, programs, stand_ins
+from tests.support import deploying, stand_ins
 from tests.support.access import KeyUser, administrator
 from tests.support.clusterkit import cluster
-from tests.support.labkit import ROOT, run
+from tests.support.labkit import ROOT
 from tests.support.private_engine import PrivateEngine
 from tests.support.records import Site, Writers, violations
 from tests.support.routers import Connection, routers
@@ -85,10 +85,6 @@ def take_stock(lab):
         names += host.exec("sh", "-c", "find /var/lib/docker/swarm-* /var/lib/swarm* -type f", check=False).lines
         found[f"traces on {host.name}"] = [name for name in names if "notes--" in name]
     return found
-
-
-def test_the_workflow_for_github_is_valid():
-    run([str(programs.from_conda_forge("actionlint", "actionlint")), "-"], stdin=GITHUB)
 
 
 def test_a_branch_shows_its_own_code_and_the_seeds_rows(story):

@@ -4,13 +4,17 @@ from __future__ import annotations
 
 import asyncio
 from dataclasses import dataclass, field
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 from aiohttp import web
 
 from swarm_agent.api import images
-from tests.unit.api.kit import open_door
+from swarm_agent.images.arrivals import PULLED
+from swarm_agent.model.service.depends_on import STACK
+from tests.unit.api import keyed_kit
+from tests.unit.api.kit import NODE_ID, open_door
 
 PRIVATE, HUB, BARE = "reg.example:5000/app:1", "team/app:1", "app:1"
 ID, OLD, NEW = (f"sha256:{digit * 64}" for digit in "123")
@@ -208,3 +212,17 @@ async def test_the_answer_to_the_login_is_the_error(world, answer, requests):
     engine.answer, engine.anonymous_answer = answer, DENIED
     assert await door.call("GET", f"/distribution/{HUB}/json", headers=LOGIN) == answer
     assert len(engine.credentials) == requests
+
+
+@pytest.mark.parametrize(("anonymous_answer", "status"), [(RESOLVED, 201), (DENIED, 403)])
+async def test_a_refused_login_gives_a_key_only_what_it_gets_without_one(world, tmp_path, anonymous_answer, status):
+    door, engine = world
+    async with keyed_kit.open_keyed(door) as keyed:
+        door.node.engines[NODE_ID] = tmp_path / "engine.sock"
+        door.node.image_upkeep = SimpleNamespace(way_of=lambda image: PULLED)
+        engine.image = copy_of(PRIVATE, "pulled")  # for another stack
+        engine.answer, engine.anonymous_answer = EXPIRED, anonymous_answer
+        spec = {**service(PRIVATE, "shop_app"), "Labels": {STACK: "shop"}}
+        plain = keyed_kit.request("POST", "/services/create", spec)
+        answer = await keyed.raw(plain.replace(b"\r\n", b"\r\nX-Registry-Auth: c2VjcmV0\r\n", 1))
+    assert (int(answer[9:12]), engine.credentials) == (status, ["c2VjcmV0", None])

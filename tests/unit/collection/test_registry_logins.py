@@ -9,6 +9,7 @@ import pytest
 
 from swarm_agent.model.objects import Service
 from swarm_client.api import client
+from swarm_client.deploy.image.images import BuiltImages
 from swarm_client.resources import registry_logins
 from swarm_client.resources.registry_logins import Login, LoginOptions, Logins, encode_login, parse_registry
 from swarm_client.transport.connection import Connection
@@ -294,3 +295,10 @@ async def test_a_login_does_not_follow_a_service_to_another_registry_and_returns
     assert stored_password(shop) is None and registry_logins.LOGIN_LABEL not in shop.spec().labels
     assert "registry_auth: your login" in await shop("rollback --yes") and stored_password(shop) == "first"
     assert "registry_auth" not in await shop("rollback 2 --yes") and stored_password(shop) is None
+
+
+async def test_a_built_image_gets_no_found_login_and_no_registry_is_asked(shop, hub, monkeypatch):
+    monkeypatch.setattr(BuiltImages, "_inspect_image", lambda _self, _name: {"Id": "sha256:" + "b" * 64})
+    (shop.folder / "Dockerfile").write_text("FROM scratch")
+    await shop.deploy(1, image=IMAGE, build=".")
+    assert stored_login(shop.door) is None and not hub.anonymous_requests

@@ -14,7 +14,7 @@ from swarm_agent.model.host import reboots
 from swarm_agent.model.network.encryption import described
 from swarm_agent.model.objects import AgentDescription, NodeDescription
 from swarm_agent.model.report.host_use import HostUse
-from swarm_agent.network.kernel import wireguard
+from swarm_agent.network.kernel import docker_proxy, wireguard
 
 from . import host_ports, reboot_need
 from .local_node import LocalNode
@@ -35,6 +35,7 @@ class Describer:
         self._of_host = NodeDescription()
         self.host_uses: list[HostUse] = []
         self._listening: set[str] = set()
+        self._proxied: set[str] = set()  # an agent that has just started does not know its predecessor's proxies yet
 
     @property
     def description(self) -> NodeDescription:
@@ -78,7 +79,9 @@ class Describer:
         before = self._listening
         of_tasks = self._list_ports_of_tasks()  # a task may end or start meanwhile
         self._listening = await asyncio.to_thread(host_ports.listening)
-        return host_ports.reported(self._listening, before, of_tasks | self._list_ports_of_tasks())
+        if self._listening != before:
+            self._proxied = set(map(str, await asyncio.to_thread(docker_proxy.find_proxies)))
+        return host_ports.reported(self._listening, before, of_tasks | self._list_ports_of_tasks() | self._proxied)
 
     def _list_ports_of_tasks(self) -> set[str]:
         return self._workload.worker.host_ports() | self._workload.data_plane.proxied_ports

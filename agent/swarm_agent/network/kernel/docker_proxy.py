@@ -59,7 +59,7 @@ def read_port(pid: int) -> ProxiedPort | None:
     return None
 
 
-def _find_proxies() -> dict[ProxiedPort, int]:
+def find_proxies() -> dict[ProxiedPort, int]:
     pids = (int(entry.name) for entry in _PROC.iterdir() if entry.name.isdecimal())
     return {port: pid for pid in pids if (port := read_port(pid))}
 
@@ -100,7 +100,7 @@ class Proxies:
     def apply(self, wanted: Set[ProxiedPort]) -> list[str]:
         """Start and end proxies. Returns a problem for each port that stays closed."""
         if time.monotonic() >= self._due:
-            self.pids, self._errors, self._due = _find_proxies(), {}, float("inf")
+            self.pids, self._errors, self._due = find_proxies(), {}, float("inf")
         running = {port: pid for port, pid in self.pids.items() if read_port(pid) == port}
         for port in running.keys() - wanted:
             with suppress(ProcessLookupError):

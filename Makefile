@@ -152,6 +152,12 @@ test-oldest: export LAB_ENGINE = 20.10
 test-oldest: $(VENV)/.made ## Debian 12 and its engine: main features, the router, comparison with its Swarm, upgrade to the newest
 	$(IN_LABS) tests/beside tests/compat/test_other_clients.py tests/lab/test_router.py tests/lab/test_acme.py tests/engines
 
+test-engine-folder: $(VENV)/.made ## `engines`, and the tests near the engine, with the engine and the CLI in LAB_ENGINE_FOLDER
+	$(if $(LAB_ENGINE_FOLDER),,$(error Set LAB_ENGINE_FOLDER to the unpacked static archive of Docker))
+	PATH=$(LAB_ENGINE_FOLDER):$$PATH $(MAKE) engines
+	PATH=$(LAB_ENGINE_FOLDER):$$PATH $(IN_LABS) $$(grep -l PrivateEngine tests/lab/test_*.py) \
+		$(addprefix tests/lab/test_,$(addsuffix .py,start images nftables store_switch engine_reload))
+
 test-beside: $(VENV)/.made ## part of test-oldest: every command of the docker CLI, here and on a real Docker Swarm of the same hosts
 	$(PYTEST) tests/beside
 

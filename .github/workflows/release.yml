@@ -22,3 +22,16 @@ jobs:
         with:
           fetch-depth: 0  # the upgrade tests install earlier releases from the history
       - run: sudo make test-release PART=${{ matrix.part }}
+
+  current-engine:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 180
+    steps:
+      - uses: actions/checkout@v4
+      - name: Download the newest static archive of Docker
+        run: |
+          archives=https://download.docker.com/linux/static/stable/x86_64
+          newest=$(curl --fail --silent --show-error "$archives/" | grep -oE 'docker-[0-9]+\.[0-9]+\.[0-9]+\.tgz' | sort -V | tail -n 1)
+          curl --fail --silent --show-error "$archives/$newest" | tar --extract --gzip --directory "$RUNNER_TEMP"
+          "$RUNNER_TEMP/docker/dockerd" --version
+      - run: sudo make test-engine-folder LAB_ENGINE_FOLDER="$RUNNER_TEMP/docker"

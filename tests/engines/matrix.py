@@ -3,6 +3,8 @@
     python -m tests.engines.matrix                 # all engines in parallel, each in its own lab
     python -m tests.engines.matrix --engine 26.1   # one engine; updates only its column
 
+With LAB_ENGINE_FOLDER, it runs only that engine, and adds its column. From 29 on, each firewall backend has a column.
+
 Each table row stands for the tests in this folder with that `row` marker, or for the whole tutorial. A cell passes when
 all tests of its row pass. The exit code is 1 if any cell does not pass.
 """
@@ -24,12 +26,13 @@ from swarm_agent import __version__
 from tests.support.labkit import ROOT
 
 from ansible_collections.swarm.lab.plugins.module_utils.releases import ENGINES, NEWEST  # isort: skip (labkit finds it)
+from tests.support.engine_choice import choose_engine  # isort: skip
 
 PAGE = ROOT / "docs" / "reference" / "compatibility.md"
 BEGIN, END = "<!-- written by `make engines` -->", "<!-- end of what `make engines` writes -->"
 TUTORIAL = "tests/compat/test_tutorial.py"
 UPGRADE = "in-place engine upgrade"
-GOOD, BAD = "✅", "❌"
+GOOD, BAD, NOT_RUN = "✅", "❌", "not run"
 Cells = dict[str, dict[str, str]]  # row → engine → what the table shows
 
 
@@ -74,10 +77,23 @@ def write(page: str, cells: Cells) -> str:
     """The page with these cells in its table."""
     if BEGIN not in page or END not in page:
         raise ValueError(f"{PAGE.name} lacks the lines {BEGIN} and {END}, between which the table belongs")
-    table = [[f"Agent {__version__}", *ENGINES], ["---"] * (len(ENGINES) + 1)]
-    table += [[row, *(found.get(engine) or "?" for engine in ENGINES)] for row, found in cells.items()]
+    others = sorted({engine for found in cells.values() for engine in found} - ENGINES.keys(), key=order_column)
+    engines = [*ENGINES, *others]
+    table = [[f"Agent {__version__}", *engines], ["---"] * (len(engines) + 1)]
+    table += [[row, *(found.get(engine) or "?" for engine in engines)] for row, found in cells.items()]
     text = "\n".join(f"| {' | '.join(line)} |" for line in table)
     return f"{page.partition(BEGIN)[0]}{BEGIN}\n{text}\n{END}{page.partition(END)[2]}"
+
+
+def order_column(name: str) -> tuple[list[int], str]:
+    return [int(number) for number in re.findall(r"\d+", name)], name
+
+
+def name_column(engine: str) -> str:
+    """Return the heading for the engine that the lab's variables make of this one, such as "29.7, nftables"."""
+    choice = choose_engine(engine)
+    version = ".".join(map(str, choice.version))
+    return version if choice.firewall == "iptables" else f"{version}, {choice.firewall}"
 
 
 def note(engine: str, column: dict[str, str]) -> bool:
@@ -91,11 +107,13 @@ def note(engine: str, column: dict[str, str]) -> bool:
         # The other engines are upgraded to the newest, so its cell summarizes their results.
         upgrades = cells.setdefault(UPGRADE, {})
         others = {upgrades.get(old, "?") for old in ENGINES if old != NEWEST}
+        if engine not in ENGINES:
+            upgrades[engine] = NOT_RUN
         upgrades[NEWEST] = others.pop() if len(others) == 1 else BAD if BAD in others else "?"
         file.seek(0)
         file.write(write(page, cells))
         file.truncate()
-    return all(cell == GOOD for row, cell in column.items() if row != UPGRADE or engine != NEWEST)
+    return all(cell == GOOD for row, cell in column.items() if row != UPGRADE or engine in ENGINES.keys() - {NEWEST})
 
 
 def main(arguments: Iterable[str]) -> int:
@@ -104,12 +122,15 @@ def main(arguments: Iterable[str]) -> int:
     parser.add_argument("--engine", choices=ENGINES, help="only this one")
     engine = parser.parse_args(list(arguments)).engine
     if engine:
-        return 0 if note(engine, column(engine)) else 1
-    command = [sys.executable, "-m", "tests.engines.matrix", "--engine"]
-    runs = [
-        subprocess.Popen([*command, engine], cwd=ROOT, env={**os.environ, "LAB_NAME": f"engine-{engine}"})
-        for engine in ENGINES
-    ]
+        return 0 if note(name_column(engine), column(engine)) else 1
+    labs = [(engine, "iptables") for engine in ENGINES]
+    if (newest := choose_engine(NEWEST)).folder:
+        labs = [(NEWEST, "iptables"), *([(NEWEST, "nftables")] if newest.version >= (29, 0) else [])]
+    runs = []
+    for engine, firewall in labs:
+        variables = {**os.environ, "LAB_NAME": f"engine-{engine}-{firewall}", "LAB_FIREWALL": firewall}
+        command = [sys.executable, "-m", "tests.engines.matrix", "--engine", engine]
+        runs.append(subprocess.Popen(command, cwd=ROOT, env=variables))
     return max([each.wait() for each in runs])
 
 

@@ -162,7 +162,7 @@ async def test_an_unsupported_option_rejects_or_fails_the_task_with_the_engines_
     ended = (TaskState.REJECTED, TaskState.FAILED)
     statuses = bench.seen.statuses
     await bench.seen.until(lambda: task.id in statuses and statuses[task.id].state in ended, "it ends")
-    assert word in statuses[task.id].err
+    assert word in statuses[task.id].err.lower()
 
 
 async def test_a_missing_image_is_rejected_with_swarms_error_message(bench: Bench) -> None:

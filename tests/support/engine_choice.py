@@ -34,6 +34,11 @@ class EngineChoice:
         text = self.folder.read_version() if self.folder else self.engine
         return tuple(int(number) for number in text.split(".")[:2])
 
+    @property
+    def firewall(self):
+        """The firewall backend of the hosts' engines."""
+        return os.environ.get("LAB_FIREWALL", "iptables") if self.folder else "iptables"
+
     def fetch_programs(self) -> list[Path]:
         """Return the folders with this engine's programs, for the start of PATH.
 

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import contextlib
 import fcntl
+import json
 import os
 from collections.abc import Iterator
 from pathlib import Path
@@ -24,7 +25,7 @@ from ansible_collections.swarm.lab.plugins.module_utils.state import Home
 
 from tests.support import registry, snapshot
 from tests.support.engine_choice import choose_engine
-from tests.support.labkit import ROOT, Lab, run
+from tests.support.labkit import ROOT, Host, Lab, run
 
 ROLE = ROOT / "roles" / "lab"
 LOGS = ROOT / "tests" / "output"
@@ -64,7 +65,11 @@ def new_lab(
             tag = snapshot.tag_of(ROOT, base, store) if installed else ""
             if tag and not snapshot.exists(tag):
                 snapshot.take(_create(home, 1, 1, base, store), tag)
-        yield _create(home, count, managers, base, store, tag)
+        lab = _create(home, count, managers, base, store, tag)
+        if choice.firewall != "iptables":
+            for host in lab:
+                edit_engine_options(host, {"firewall-backend": choice.firewall})
+        yield lab
     finally:
         if not os.environ.get("KEEP") and machine_engine.answers():
             _remove(home)
@@ -75,6 +80,13 @@ def renew_hosts(lab: Lab, *names: str) -> Lab:
     state = lab.home.load()
     hosts.renew(lab.home, names, snapshot.tag_of(ROOT, state.image, state.store))
     return Lab()
+
+
+def edit_engine_options(host: Host, changes: dict) -> None:
+    """Edit daemon.json as its owner would, and restart a running engine."""
+    options = json.loads(host.exec("cat /etc/docker/daemon.json 2>/dev/null || echo {}").out) | changes
+    restart = "systemctl reset-failed docker; systemctl try-restart docker"
+    host.exec(f"mkdir -p /etc/docker; cat > /etc/docker/daemon.json; {restart}", stdin=json.dumps(options), timeout=120)
 
 
 def save_logs(lab: Lab, folder: Path) -> None:

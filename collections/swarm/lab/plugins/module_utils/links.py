@@ -48,7 +48,8 @@ def ruleset(receiver: str, cuts: Iterable[Link], macs: Mapping[str, str]) -> str
 
 def apply(pid: int, script: str) -> None:
     """Run a host's ruleset in the network namespace of its first process."""
-    run(["nsenter", "--target", str(pid), "--net", "nft", "--file", "-"], stdin=script)
+    # The host's own nft does it, because an older one crashes on the tables of Docker's backend nftables.
+    run(["nsenter", "--target", str(pid), "--net", "--mount", "/usr/sbin/nft", "--file", "-"], stdin=script)
 
 
 def pass_vrrp(network_id: str, *, wanted: bool) -> None:

@@ -107,6 +107,7 @@ ROWS = (
     ("A/*preview* L/*preview* S/project/preview.py", "previews"),
     ("P/*preview* P/*/swarm_stack.py U/stack_project.py", "preview_plays"),
     ("P/*/swarm_engine.py P/*/engineconfig.py", "engine_reload"),
+    ("A/network/*nftables.py A/network/bridge_networks.py", "nftables"),
     (
         "A/system/container_processes.py A/worker/survivors.py A/volumes/writers.py U/engine_storage.py",
         "forgotten_containers store_switch",

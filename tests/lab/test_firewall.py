@@ -27,13 +27,13 @@ os.system("iptables -t raw -F")
 write("nat")
 """,
     "between a write and its print": """
-run = firewall._run
+run = firewall.run_command
 def run_and_flush(*command, text=None):
     result = run(*command, text=text)
     if text:
         os.system("iptables -t raw -F")
     return result
-firewall._run = run_and_flush
+firewall.run_command = run_and_flush
 write("raw")
 """,
 }

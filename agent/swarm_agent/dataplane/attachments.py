@@ -80,7 +80,7 @@ class Attachments(BackgroundLoop):
         self._tasks: dict[str, Task] = {}
         self._rows: dict[str, EndpointRow] = {}
         self._pending: set[str] = set()  # requested attachments, until the leader sends their container id
-        self.steady = asyncio.Lock()  # held while a container is inspected; see api/plain_containers.py
+        self.steady = plane.steady
         self._running: set[asyncio.Task[None]] = set()
         self._redirects = given_dns.Redirects()
         self._assigned = asyncio.Event()  # from then on, this host's addresses on its networks are known

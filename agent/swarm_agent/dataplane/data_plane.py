@@ -102,6 +102,7 @@ class DataPlane:
         self._settings = settings
         self._on_data_path = on_data_path
         self.parts: Parts | None = None
+        self.steady = asyncio.Lock()  # keeps attachments.py from seeing a container that is being connected again
         self._started = asyncio.Event()
         self._starting: asyncio.Task[None] | None = None
         self._rescuing: asyncio.Task[None] | None = None
@@ -256,6 +257,7 @@ class DataPlane:
             on_applied=self._applied,
             on_encryption=self._on_data_path,
             tables_file=self._tables_file,
+            steady=self.steady,
         )
 
     async def stop(self, *, leave: bool) -> None:

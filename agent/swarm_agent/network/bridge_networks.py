@@ -6,6 +6,7 @@ another engine network already has that name, the cluster network's id is used i
 
 from __future__ import annotations
 
+import asyncio
 import json
 import logging
 from collections.abc import Callable, Mapping
@@ -14,7 +15,7 @@ from dataclasses import replace
 from typing import Any
 
 from swarm_agent.model.network.mtu import MTU_OPTION
-from swarm_agent.system.engine import EngineError, EngineGone, EngineHttp, EngineRefusal, decoded
+from swarm_agent.system.engine import EngineError, EngineGone, EngineHttp, EngineRefusal, decoded, suppress_refusal
 
 from .plan.names import NETWORK_LABEL
 from .plan.state import EngineNetwork
@@ -27,6 +28,8 @@ PAUSE = 3.0  # seconds to wait before calling an unresponsive engine again
 NAME_TIMEOUT = 10.0  # seconds; the default stop grace period of a container
 _TASK_LABEL = "com.docker.swarm.task.id"
 _BRIDGE_NAME = "com.docker.network.bridge.name"
+_GATEWAY_MODE, _UNPROTECTED = "com.docker.network.bridge.gateway_mode_ipv4", "nat-unprotected"
+_ENDPOINT_FIELDS = ("IPAMConfig", "MacAddress", "Aliases", "DriverOpts", "GwPriority")
 
 
 class EngineNetworks(EngineHttp):
@@ -39,6 +42,13 @@ class EngineNetworks(EngineHttp):
         """Our networks in the engine, by network id."""
         ours = (read_network(entry) for entry in await self._all() if (entry.get("Labels") or {}).get(NETWORK_LABEL))
         return {network.network_id: network for network in ours}
+
+    async def list_other_subnets(self) -> tuple[str, ...]:
+        """The IPv4 subnets of the bridge networks that are not ours."""
+        bridges = (entry for entry in await self._all() if entry.get("Driver") == "bridge")
+        others = (entry for entry in bridges if not (entry.get("Labels") or {}).get(NETWORK_LABEL))
+        pools = (pool for entry in others for pool in (entry.get("IPAM") or {}).get("Config") or ())
+        return tuple(sorted(pool["Subnet"] for pool in pools if "." in pool.get("Subnet", "")))
 
     async def create(self, network: EngineNetwork) -> EngineNetwork:
         """Create the network. Returns it with its actual name and id."""
@@ -66,6 +76,32 @@ class EngineNetworks(EngineHttp):
             if error.status != 404:
                 raise
 
+    async def recreate(self, old: EngineNetwork, new: EngineNetwork) -> EngineNetwork:
+        """Give a network other options. Its containers keep running, and keep their addresses.
+
+        A container that cannot be connected again is stopped, so that the cluster replaces its task."""
+        query, endpoints = {"all": "1", "filters": json.dumps({"network": [old.name]})}, {}
+        try:
+            for listed in await self.get(list[dict[str, Any]], "/containers/json", query, timeout=TIMEOUT):
+                with suppress_refusal(404):
+                    found = await self.get(dict[str, Any], f"/containers/{listed['Id']}/json", timeout=TIMEOUT)
+                    settings = found["NetworkSettings"]["Networks"].get(old.name, {})
+                    body = {"Container": listed["Id"], "Force": True}
+                    await self.ask("POST", f"/networks/{old.engine_id}/disconnect", body=body, timeout=TIMEOUT)
+                    endpoints[listed["Id"]] = {key: settings[key] for key in _ENDPOINT_FIELDS if key in settings}
+            await self.remove(old, force=True)
+            made = await self.create(new)
+            for container, endpoint in list(endpoints.items()):
+                with suppress(EngineRefusal):
+                    body = {"Container": container, "EndpointConfig": endpoint}
+                    await self.ask("POST", f"/networks/{made.engine_id}/connect", body=body, timeout=TIMEOUT)
+                    del endpoints[container]
+        finally:
+            for container in endpoints:
+                with suppress(EngineError):  # the engine finishes the stop without us
+                    await self.ask("POST", f"/containers/{container}/stop", timeout=LIST_TIMEOUT)
+        return made
+
     async def evict(self, network: EngineNetwork) -> None:
         """Remove a network at once. Its tasks are killed, so that the cluster replaces them; other containers are
         disconnected."""
@@ -79,11 +115,13 @@ class EngineNetworks(EngineHttp):
 class BridgeNetworks:
     """Reconciles the engine's networks with the plan. `networks` holds the existing ones, by network id."""
 
-    def __init__(self, engine: EngineNetworks, clock: Callable[[], float]) -> None:
+    def __init__(self, engine: EngineNetworks, clock: Callable[[], float], steady: asyncio.Lock | None = None) -> None:
         self.networks: dict[str, EngineNetwork] = {}
         self._engine = engine
         self._clock = clock
+        self._steady = steady or asyncio.Lock()
         self._postponed: dict[str, float] = {}  # network id → when it began to wait for its name
+        self._other_subnets: tuple[str, ...] = ()
         self.paused_until = 0.0  # do not call an unresponsive engine before this time
 
     async def look(self) -> list[str]:
@@ -99,6 +137,13 @@ class BridgeNetworks:
             self._pause()
             return [str(error)]
         return []
+
+    async def list_other_subnets(self) -> tuple[str, ...]:
+        """The subnets of the engine's own bridge networks, as of its last answer."""
+        if self._clock() >= self.paused_until:
+            with suppress(EngineError):
+                self._other_subnets = await self._engine.list_other_subnets()
+        return self._other_subnets
 
     async def evict(self, reasons: Mapping[str, str]) -> list[str]:
         """Remove the networks that harm this host. `reasons`: why, by network id. Returns failures."""
@@ -123,7 +168,21 @@ class BridgeNetworks:
         taken = {key: self._postponed.get(key, now) for key, one in missing.items() if owners.get(one.name, key) != key}
         self._postponed = {key: since for key, since in taken.items() if now - since < NAME_TIMEOUT}
         failures = [f"a removed network still has the name of network {key}" for key in self._postponed]
-        return failures + await self.change([key for key in missing if key not in self._postponed], wanted, force=True)
+        failures += await self.change([key for key in missing if key not in self._postponed], wanted, force=True)
+        return failures + await self._unprotect(wanted)
+
+    async def _unprotect(self, wanted: Mapping[str, EngineNetwork]) -> list[str]:
+        """Recreate the networks from before the engine's change to nftables. They also work after a change back."""
+        failures = []
+        for key, network in wanted.items():
+            if network.unprotected and self.networks.get(key) == network and not self.networks[key].unprotected:
+                try:
+                    async with self._steady:
+                        self.networks[key] = await self._engine.recreate(self.networks[key], network)
+                    log.info("created network %s again, for the engine's firewall backend nftables", network.name)
+                except EngineError as error:
+                    failures.append(f"engine network {network.name}: {error}")
+        return failures
 
     def unwanted(self, wanted: Mapping[str, EngineNetwork]) -> list[str]:
         """The ids of the networks to remove now."""
@@ -155,6 +214,8 @@ class BridgeNetworks:
 def creation_request(network: EngineNetwork, name: str) -> dict[str, Any]:
     """The body of POST /networks/create."""
     options = {_BRIDGE_NAME: network.bridge, MTU_OPTION: str(network.mtu)}
+    if network.unprotected:
+        options[_GATEWAY_MODE] = _UNPROTECTED
     pools = [{"Subnet": network.subnet, "Gateway": network.gateway, "IPRange": network.ip_range}]
     if network.subnet6:
         pools.append({"Subnet": network.subnet6, "Gateway": network.gateway6, "IPRange": network.ip_range6})
@@ -192,4 +253,5 @@ def read_network(entry: Mapping[str, Any]) -> EngineNetwork:
         gateway6=own6.get("Gateway", ""),
         ip_range6=own6.get("IPRange", ""),
         engine_id=entry["Id"],
+        unprotected=options.get(_GATEWAY_MODE) == _UNPROTECTED,
     )

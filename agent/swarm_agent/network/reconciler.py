@@ -28,7 +28,7 @@ from swarm_agent.system.background import end
 from .bridge_networks import BridgeNetworks, EngineNetworks
 from .choice import AUTO, choose, lacking_for_ipv6
 from .encryption_watch import EncryptionWatch
-from .kernel import conntrack, ipvs, rtnetlink, surroundings, wireguard
+from .kernel import conntrack, ipvs, nftables, rtnetlink, surroundings, wireguard
 from .kernel.docker_proxy import Proxies
 from .kernel.host import HostKernel
 from .plan.clashes import clashes
@@ -80,6 +80,7 @@ class NetworkReconciler:
         on_applied: Callable[[int], None] = lambda generation: None,
         on_encryption: Callable[[], None] = lambda: None,
         tables_file: Path,
+        steady: asyncio.Lock | None = None,
     ) -> None:
         """`on_applied(generation)` is called in the event loop each time a newer generation is applied, and
         `on_encryption()` when `public_key` or `encryption` has changed.
@@ -87,6 +88,7 @@ class NetworkReconciler:
         `balancer`: "ipvs", "iptables", or "auto": IPVS where the kernel has it (choice.py).
         `held`: the agent's ports, which no published port may take.
         `tables_file`: a file below /run for the tables (saved_tables.py). The host's WireGuard key is kept beside it.
+        `steady`: held while the containers of a network are connected again.
         """
         self._facts = HostFacts(node_id, underlay, port=data_path_port, behind_nat=behind_nat, held=held)
         self._wanted_balancer = balancer
@@ -98,7 +100,7 @@ class NetworkReconciler:
         self._encryption = EncryptionWatch()
         self._saved_tables = SavedTables(tables_file)
         self._engine = engine or EngineNetworks(engine_socket)
-        self._bridges = BridgeNetworks(self._engine, time.monotonic)
+        self._bridges = BridgeNetworks(self._engine, time.monotonic, steady)
         self._kernel = HostKernel()
         self._proxies = Proxies()
 
@@ -339,6 +341,8 @@ class NetworkReconciler:
             )
         if self._bridges.networks != before:  # the engine creates a bridge with each network
             self._kernel.known = None
+        if self._kernel.known is None:
+            engine_failures += await asyncio.to_thread(self._keep_tables, wanted)
         operations, kernel_failures, damaged = await asyncio.to_thread(
             self._kernel.apply, wanted, self._bridges.networks, None if self.failures else self._planned
         )
@@ -388,7 +392,18 @@ class NetworkReconciler:
         if around.mtu and around.mtu != self._facts.mtu:
             log.info("the MTU of the data path is now %d", around.mtu)
         self._facts = around.applied_to(self._facts)
-        return await self._bridges.look()
+        failures = await self._bridges.look()
+        if around.engine_nftables:
+            self._facts = replace(self._facts, engine_subnets=await self._bridges.list_other_subnets())
+        return failures
+
+    def _keep_tables(self, wanted: KernelState) -> list[str]:
+        """Add or remove our tables of nftables. Returns the failures."""
+        try:
+            nftables.keep_tables(wanted=self._facts.engine_nftables and bool(wanted.networks))
+        except OSError as error:
+            return [str(error)]
+        return []
 
     def _check_clashes(self, tables: NetworkTables) -> None:
         """Find the networks that this host must not have. Most rounds change only rows, which do not matter here."""

@@ -299,6 +299,16 @@ def test_an_owners_edit_of_the_storage_is_named_and_not_applied(host):
     assert host.log == [] and "from classic to containerd" in str(told["warnings"])
 
 
+def test_the_backend_nftables_leaves_forwarding_to_the_agent_until_it_is_undone(host):
+    nftables = {"firewall-backend": "nftables"}
+    assert host.run(options=nftables)["options"]["ip-forward"] is False
+    for is_exact in (False, True):
+        told = host.run(options=nftables, exact=is_exact)
+        assert not told["changed"] and not told.get("warnings")
+    assert host.run(exact=True)["options"] == {"live-restore": True}
+    assert host.run(options=nftables | {"ip-forward": True})["options"]["ip-forward"] is True
+
+
 def test_such_an_engine_is_not_restarted_if_that_would_stop_containers(host: Host) -> None:
     host.engine("docker.io", "29.1.3")
     host.info = {"ServerVersion": "29.1.3"}

@@ -119,6 +119,7 @@ class Plane:
         self.inside: dict[str, int] = {}
         self.resolv_conf = ""
         self.networks = []
+        self.steady = asyncio.Lock()
 
     async def attach(self, network_id: str) -> str:
         return "open"

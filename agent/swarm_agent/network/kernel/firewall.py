@@ -87,7 +87,9 @@ class Firewall:
         # Replacing chains does not depend on the other rules, so an old read is good enough.
         printed = self._read() if jumps or operation.removed or self._current is None else self._current
         before, self._current = self._generation, None
-        _run(f"{_program(operation.table)}-restore", "-w", "5", "--noflush", text=restore_text(operation, printed))
+        run_command(
+            f"{_program(operation.table)}-restore", "-w", "5", "--noflush", text=restore_text(operation, printed)
+        )
         self._generation = self._read_generation()
         # After an external or large change, or a failure here, `_read` rereads everything.
         if before is not None and self._generation == before + 1 and len(operation.chains) <= FEW_CHAINS and not jumps:
@@ -116,9 +118,9 @@ class Firewall:
         if self._current is None or not self._is_current():
             self._compared, self._current = False, None
             self._generation = self._read_generation()
-            current = parse_save(_run("iptables-save"))
+            current = parse_save(run_command("iptables-save"))
             try:
-                current |= parse_save(_run("ip6tables-save"), IPV6) if self._uses_six else {}
+                current |= parse_save(run_command("ip6tables-save"), IPV6) if self._uses_six else {}
             except OSError:
                 if self._needs_six:
                     raise
@@ -143,7 +145,7 @@ def _program(table: str) -> str:
 def _uses_nftables(program: str) -> bool:
     """Whether the program writes to nftables."""
     try:
-        return "nf_tables" in _run(program, "--version")
+        return "nf_tables" in run_command(program, "--version")
     except OSError:
         return False
 
@@ -153,10 +155,10 @@ def _reread(operation: Restore, before: Printed) -> Printed:
     program, name = _program(operation.table), operation.table.removesuffix(IPV6)
     if sum(len(rules) for (table, _), rules in before.items() if table == operation.table) <= FEW_RULES:
         others = {key: rules for key, rules in before.items() if key[0] != operation.table}
-        return others | parse_save(_run(f"{program}-save", "-t", name), operation.table.removeprefix(name))
+        return others | parse_save(run_command(f"{program}-save", "-t", name), operation.table.removeprefix(name))
     printed = dict(before)
     for chain, _ in operation.chains:
-        lines, start = _run(program, "-w", "5", "-t", name, "-S", chain).splitlines(), f"-A {chain} "
+        lines, start = run_command(program, "-w", "5", "-t", name, "-S", chain).splitlines(), f"-A {chain} "
         printed[operation.table, chain] = [line.removeprefix(start) for line in lines if line.startswith(start)]
     for chain in operation.removed:
         printed.pop((operation.table, chain), None)
@@ -169,25 +171,26 @@ def restore_inside(pid: int, operation: Restore) -> None:
     if os.path.samefile(namespace, "/proc/self/ns/net"):
         raise OSError(f"process {pid} has no network namespace of its own")
     enter = ("nsenter", f"--net={namespace}")
-    printed = parse_save(_run(*enter, "iptables-save"))
-    _run(*enter, "iptables-restore", "-w", "5", "--noflush", text=restore_text(operation, printed))
+    printed = parse_save(run_command(*enter, "iptables-save"))
+    run_command(*enter, "iptables-restore", "-w", "5", "--noflush", text=restore_text(operation, printed))
 
 
 def refusal(rules: str, family: str = "") -> str:
     """Dry-run the rules in iptables, or in ip6tables if `family` is IPV6. Returns the error, or ""."""
     try:
-        _run(f"{_program(family)}-restore", "--noflush", "--test", "-w", "5", text=rules)
+        run_command(f"{_program(family)}-restore", "--noflush", "--test", "-w", "5", text=rules)
     except OSError as error:
         return str(error)
     return ""
 
 
-def _run(*command: str, text: str | None = None) -> str:
+def run_command(*command: str, text: str | None = None) -> str:
     """Run a command with `text` as input and return its output. Raises OSError."""
     try:
         result = subprocess.run(command, input=text, capture_output=True, text=True, timeout=30, check=False)
     except FileNotFoundError:
-        raise OSError(f"{command[0]} failed; is iptables installed?") from None
+        package = "nftables" if command[0] == "nft" else "iptables"
+        raise OSError(f"{command[0]} failed; is {package} installed?") from None
     except (OSError, subprocess.TimeoutExpired) as error:
         raise OSError(f"{' '.join(command)}: {error}") from None
     if result.returncode:

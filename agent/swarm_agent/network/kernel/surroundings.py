@@ -15,7 +15,7 @@ from swarm_agent.network.plan.routing import first_priority
 from swarm_agent.network.plan.tables import HostFacts
 from swarm_agent.system.netlink import NetlinkSocket
 
-from . import host_use, rtnetlink
+from . import host_use, nftables, rtnetlink
 from .firewalld import Firewalld
 from .host import read_sysctls
 
@@ -35,6 +35,7 @@ class Surroundings:
     uses: Sequence[HostUse] = ()
     bridges: Sequence[str] = ()  # ours
     can_filter_bridges: bool = True
+    engine_nftables: bool = False
 
     def applied_to(self, facts: HostFacts) -> HostFacts:
         return replace(
@@ -44,6 +45,7 @@ class Surroundings:
             firewalld=self.firewalld,
             strict_paths=self.strict_paths,
             can_filter_bridges=self.can_filter_bridges,
+            engine_nftables=self.engine_nftables,
         )
 
 
@@ -61,4 +63,5 @@ def read(facts: HostFacts, firewalld: Firewalld) -> Surroundings:
         uses=[use for use in host_use.read() if use.is_vital],
         bridges=[name for _, name in socket.if_nameindex() if name.startswith(BRIDGE_PREFIX)],
         can_filter_bridges=bool(read_sysctls([_BRIDGE_FILTER])),
+        engine_nftables=nftables.has_table(nftables.ENGINE_TABLE),
     )

@@ -57,14 +57,16 @@ def jump_positions(printed: Printed, jump: Jump) -> dict[str, list[int]]:
 
 
 def is_first(printed: Printed, jump: Jump) -> bool:
-    """Whether the jump exists exactly once, in the right chain, with only our other jumps before it."""
+    """Whether the jump exists exactly once, in the right chain, with only our other jumps before it.
+
+    A jump with `is_last` may have any rule before it."""
     parent = parent_of(jump, printed)
     positions = jump_positions(printed, jump)
     # Other chains than these two may jump to the same target and are ignored.
     if positions.keys() & {jump.parent, jump.fallback} != {parent} or len(positions[parent]) != 1:
         return False
     *before, own = printed[jump.table, parent][: positions[parent][0] + 1]
-    return own == jump.rule and all(f"-j {CHAIN_PREFIX}" in rule for rule in before)
+    return own == jump.rule and (jump.is_last or all(f"-j {CHAIN_PREFIX}" in rule for rule in before))
 
 
 def restore_text(operation: Restore, printed: Printed) -> str:
@@ -86,7 +88,9 @@ def restore_text(operation: Restore, printed: Printed) -> str:
                 doomed.update((chain, position) for position in positions)
     # Delete from last to first, because a deletion renumbers the rules after it.
     lines += [f"-D {chain} {position + 1}" for chain, position in sorted(doomed, reverse=True)]
-    lines += [f"-I {parent_of(jump, printed)} 1 {jump.rule}" for jump in operation.jumps]
+    for jump in operation.jumps:
+        parent = parent_of(jump, printed)
+        lines.append(f"-A {parent} {jump.rule}" if jump.is_last else f"-I {parent} 1 {jump.rule}")
     gone = [chain for chain in operation.removed if chain in present]
     lines += [f"-F {chain}" for chain in gone]
     lines += [f"-X {chain}" for chain in gone]

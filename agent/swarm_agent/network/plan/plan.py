@@ -20,6 +20,7 @@ from swarm_agent.model.report.encryption_stages import EncryptionStage
 
 from . import iptables_balancer, ipvs_balancer, names
 from .encryption import LACKING, add_guards, add_wireguard
+from .engine_nftables import fit_to_nftables
 from .frontends import merged, preferring_reached
 from .held_ports import add_exemptions
 from .ingress import add_separation
@@ -78,6 +79,8 @@ def plan(tables: NetworkTables, facts: HostFacts, cache: PlanCache | None = None
     admit_probes(state)
     on_ingress = {peer.gateway for _, peer in peers if peer.network_id == context.ingress_id}
     add_separation(state, facts, context.ingress_id, on_ingress, {task for part in parts for task in part.routed})
+    if facts.engine_nftables:
+        fit_to_nftables(state, facts)
     return state
 
 

@@ -28,6 +28,7 @@ class EngineNetwork:
     gateway6: str = ""
     ip_range6: str = field(default="", compare=False)
     engine_id: str = field(default="", compare=False)  # "" in a plan
+    unprotected: bool = field(default=False, compare=False)  # the engine does not filter what reaches its containers
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,6 +101,7 @@ class Jump:
     target: str
     fallback: str = ""
     match: str = ""
+    is_last: bool = False  # it is added at the end, and may stand anywhere
 
     @property
     def rule(self) -> str:

@@ -86,6 +86,8 @@ class HostFacts:
     strict_paths: bool = False  # whether conf.all.rp_filter is 1
     refused: Mapping[str, str] = field(default_factory=dict)  # network id → why this host must not have it
     can_filter_bridges: bool = True  # whether br_netfilter is loaded
+    engine_nftables: bool = False  # whether the engine's firewall backend is nftables
+    engine_subnets: tuple[str, ...] = ()  # IPv4, of the engine's other bridge networks; read only with that backend
 
     @property
     def source(self) -> str:

@@ -1,4 +1,4 @@
-"""Tests that the engine's own iptables rules are in place.
+"""Tests that the engine's own rules are in place, in iptables or in its table of nftables.
 
 The agent restores its rules when another program flushes them. The engine does not, until it restarts.
 """
@@ -14,6 +14,7 @@ from typing import Any
 from swarm_agent.model.host.checks import FIREWALL
 from swarm_agent.model.objects import Fault
 from swarm_agent.network.kernel.firewall import generation
+from swarm_agent.network.kernel.nftables import ENGINE_TABLE, has_table
 from swarm_agent.system.engine import EngineError, EngineHttp
 
 ENTRIES = (("nat", "PREROUTING"), ("filter", "FORWARD"))
@@ -52,7 +53,7 @@ def leads_to_engine(rules: str) -> bool:
 
 
 def _rules_are_missing() -> bool:
-    return not all(leads_to_engine(_rules(table, chain)) for table, chain in ENTRIES)
+    return not has_table(ENGINE_TABLE) and not all(leads_to_engine(_rules(table, chain)) for table, chain in ENTRIES)
 
 
 def _rules(table: str, chain: str) -> str:

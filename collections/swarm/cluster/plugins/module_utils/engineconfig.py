@@ -41,6 +41,17 @@ def overlay(before, options):
     return {key: value for key, value in {**before, **NEEDED, **options}.items() if value is not None}
 
 
+def imply_options(before: dict[str, Any], wanted: dict[str, Any]) -> dict[str, Any]:
+    """Return the options that follow from the firewall backend.
+
+    With nftables, the engine does not start unless IP forwarding is on already. `ip-forward: false` leaves that setting
+    to the agent."""
+    had, has = (options.get("firewall-backend") == "nftables" for options in (before, {**before, **wanted}))
+    if has and not before.get("ip-forward"):
+        return {"ip-forward": False}
+    return {"ip-forward": None} if had and not has and before.get("ip-forward") is False else {}
+
+
 def is_in_swarm_mode(info: dict[str, Any], options: dict[str, Any]) -> bool:
     """Return whether the engine is a node of a Docker Swarm. Such an engine does not start with live-restore.
 
@@ -105,7 +116,7 @@ def change(path, options, reload_losses=()):
     Raises ValueError if the file is invalid.
     """
     before = read(path)
-    after = overlay(before, options)
+    after = overlay(before, imply_options(before, options) | options)
     told = {name: after.get(name) for name in ("live-restore", "iptables", "firewall-backend")}
     action = needed_action(changed_keys(before, after), after)
     if action and after.get("live-restore") and reload_losses:

@@ -85,10 +85,6 @@ def engine_findings(facts):
         "/etc/docker/daemon.json and swarm_engine_daemon_options, then: systemctl restart docker "
         "(without live-restore, that stops all containers)"
     )
-    if "nftables" in (change.get("firewall-backend") or facts["engine_firewall"]):
-        text = "the engine's firewall backend is nftables, which has no chain DOCKER-USER for the cluster's rules"
-        fix = f"remove firewall-backend from {where}"
-        found.append(finding("firewall", text, "the backend iptables", fix))
     if change.get("iptables") is False:
         text = "the engine's option iptables is false, so published ports and outgoing connections do not work"
         found.append(finding("firewall", text, "iptables: true, the default", f"remove iptables from {where}"))

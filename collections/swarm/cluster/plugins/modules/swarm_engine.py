@@ -21,8 +21,10 @@ description:
   - Docker 28.0 to 29.2 also restarts after each reload, because a reload breaks its C(host-gateway) and C(dns).
     So does Docker 27.0 to 29.8.1 with C(default-address-pools), where a reload breaks C(docker info). If
     that would stop containers, the module only warns.
-  - While containers run, the module refuses to change the image store, the storage driver or the data root, because the
-    engine would lose track of them. It also refuses a restart that would apply such an edit of the file.
+  - With the firewall backend C(nftables), it sets C(ip-forward) to V(false) unless you have set it. The agent then
+    turns IP forwarding on, and the engine starts without it.
+  - While containers run, the module refuses to change the image store, the storage driver or the data root, because
+    the engine would lose track of them. It also refuses a restart that would apply such an edit of the file.
   - An engine in Docker's own swarm mode cannot have C(live-restore). Unless O(options) disables that option, the module
     leaves such an engine and its options as they are, and warns.
 version_added: 0.1.0
@@ -274,7 +276,9 @@ def give_policies_back(module, record):
 def choose_options(module, record, before):
     """Return the file's new options, and warn about those that are left over."""
     wanted, is_exact = module.params["options"], module.params["exact"]
-    after = engineconfig.overlay(before, record.make_exact(before, wanted) if is_exact else wanted)
+    undone = record.make_exact(before, wanted) if is_exact else wanted
+    implied = engineconfig.imply_options(before, undone)
+    after, wanted = engineconfig.overlay(before, undone | implied | wanted), implied | wanted
     if leftovers := record.find_leftovers(after, wanted):
         advice = "Data or your own edits depend on them." if is_exact else "swarm_exact (the option exact) undoes them."
         module.warn(f"These engine options are no longer declared, and stay: {', '.join(leftovers)}. {advice}")

@@ -165,7 +165,7 @@ def build_archive() -> Path:
 
 
 def _write_images(target: Path, programs: Path) -> None:
-    shared = programs.read_bytes()
+    shared = _drop_duplicates(programs)
     shared_digest = _digest(shared)
     manifest = []
     with tarfile.open(target, "w") as archive:
@@ -179,6 +179,15 @@ def _write_images(target: Path, programs: Path) -> None:
             layers = [f"{digest}.tar" for digest in digests]
             manifest.append({"Config": f"{_digest(config)}.json", "RepoTags": [name], "Layers": layers})
         _add(archive, "manifest.json", json.dumps(manifest).encode())
+
+
+def _drop_duplicates(path: Path) -> bytes:
+    """Return an archive with only the last member of each name. The classic image store refuses others."""
+    content = io.BytesIO()
+    with tarfile.open(path) as source, tarfile.open(fileobj=content, mode="w") as target:
+        for member in {member.name: member for member in source}.values():
+            target.addfile(member, source.extractfile(member) if member.isfile() else None)
+    return content.getvalue()
 
 
 def _describe_image(recipe: Recipe, digests: list[str]) -> dict[str, object]:

@@ -58,6 +58,7 @@ ROWS = (
     ("A/gossip/* A/rpc/* A/manager/dispatcher/*", "failures hostile_member moving growth"),
     ("A/identity/* A/pki/* A/manager/root_rotation.py", "pki moving repairs"),
     ("A/images/* A/transfers/* A/manager/image* A/worker/pull*", "images image_transfer spares disk_upkeep"),
+    ("A/images/origins.py A/images/references.py A/images/inventory.py", "engine_answers"),
     ("A/manager/allocator/* A/model/network/overlaps.py L/rules/overlaps.py", "host_addresses network_cluster"),
     ("A/manager/control/* A/model/specs.py", "services stack cli_beside_swarm"),
     ("A/manager/loss/* A/status/notifications/*", "lost_host"),

@@ -43,6 +43,7 @@ class RecordedEngine:
     inspected: dict | None = None
     listed: dict | None = None
     answer: tuple = (500, {"message": "the test has set no answer"})
+    anonymous_answer: tuple | None = None  # if it differs
     delay: float = 0
     credentials: list = field(default_factory=list)  # of each question to the registry
 
@@ -59,7 +60,7 @@ class RecordedEngine:
         if "/distribution/" in request.path:
             self.credentials.append(request.headers.get("X-Registry-Auth"))
             await asyncio.sleep(self.delay)
-            return self.answer
+            return self.answer if self.credentials[-1] else self.anonymous_answer or self.answer
         if request.path == "/images/json":
             return 200, [self.listed] if self.listed else []
         if request.path.startswith("/images/"):

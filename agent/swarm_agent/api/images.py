@@ -18,6 +18,7 @@ from typing import TypeVar
 import msgspec
 from msgspec.structs import replace
 
+from swarm_agent.images.arrivals import RECEIVED
 from swarm_agent.images.origins import (
     ImageOrigin,
     Use,
@@ -28,7 +29,7 @@ from swarm_agent.images.origins import (
     registry_digest,
     use_of,
 )
-from swarm_agent.images.references import ImageInfo, digest_in, find, image_reference
+from swarm_agent.images.references import ImageInfo, digest_in, find, image_reference, with_identity
 from swarm_agent.images.upkeep import ImageUpkeep
 from swarm_agent.manager.control.lookup import find_node
 from swarm_agent.manager.images import locations
@@ -89,7 +90,7 @@ async def distribution(context: LocalContext) -> Response:
     if digest_in(context.term) or not locations.is_sharing(context.node.manager().store.view()):
         return await look_up(context)
     reference = image_reference(context.term)
-    own = await find(context.engine, reference)
+    own = await find_own(context, reference)
     if context.request.flag("local"):
         copy = own or await _on_managers(context, reference)
         if not isinstance(copy, ImageInfo):
@@ -108,6 +109,24 @@ async def distribution(context: LocalContext) -> Response:
     if use is Use.NO:
         return answer
     return _stand_in(context, reference, info, reason if use is Use.WARN else None)
+
+
+async def find_own(context: LocalContext, reference: str) -> ImageInfo | None:
+    """Return this host's image of this name. Raises EngineError."""
+    info = await find(context.engine, reference)
+    return info and await identify_own(context, info)
+
+
+async def identify_own(context: LocalContext, info: ImageInfo) -> ImageInfo:
+    """Return this host's image with its identity. The engine takes a copy from another host for a loaded image, so the
+    origin of such a copy stays unknown. So does that of another host's image. Raises EngineError."""
+    return info if way_of(context, info) == RECEIVED else await with_identity(context.engine, info)
+
+
+def way_of(context: LocalContext, info: ImageInfo) -> str:
+    """Return how the cluster has brought an image to this host; "" if it has not."""
+    upkeep = context.node.image_upkeep
+    return upkeep.way_of(info.id) if upkeep is not None else ""
 
 
 async def ask_registry(context: LocalContext, seconds: float) -> Response:

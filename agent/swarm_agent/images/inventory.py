@@ -17,7 +17,7 @@ from swarm_agent.system.engine import EngineHttp
 
 from .arrivals import BUILT, PULLED, RECEIVED, Arrival
 from .origins import ImageOrigin, origin_of
-from .references import ImageInfo, digest_in, find
+from .references import ImageInfo, digest_in, find, with_identity
 
 
 async def list_images(engine: EngineHttp, repository: str = "") -> dict[str, ImageInfo]:
@@ -29,9 +29,11 @@ async def list_images(engine: EngineHttp, repository: str = "") -> dict[str, Ima
 
 
 def _keep_names(info: ImageInfo) -> ImageInfo:
-    """Older engines list "<none>:<none>", and the containerd store lists a pinned pull as a tag."""
-    tags = [name for name in info.repo_tags or () if "<" not in name and "@" not in name]
-    digests = [name for name in info.repo_digests or () if "<" not in name]
+    """Older engines list "<none>:<none>". The containerd store lists a pinned pull as a tag, and the digest of only
+    one of an image's names."""
+    names = [name for name in (*(info.repo_tags or ()), *(info.repo_digests or ())) if "<" not in name]
+    tags = [name for name in names if not digest_in(name)]
+    digests = list(dict.fromkeys(filter(digest_in, names)))
     return replace(info, repo_tags=tags, repo_digests=digests)
 
 
@@ -50,14 +52,14 @@ def names_of(info: ImageInfo, arrival: Arrival | None) -> dict[str, str]:
 def origin_by(name: str, info: ImageInfo, arrival: Arrival | None) -> str:
     """Whether a registry has the image under this name or id; "" if this copy cannot tell. A received copy has no
     registry digest, and the containerd store gives one to every image."""
-    way, digests = arrival.way if arrival else "", info.repo_digests or []
+    way = arrival.way if arrival else ""
     if way == RECEIVED:
         return ""
     if digest_in(name) or (arrival and way == PULLED and key_of(arrival.reference) == key_of(name)):
         return REGISTRY
     if name != info.id:
         return {ImageOrigin.BUILT: LOCAL, ImageOrigin.PULLED: REGISTRY}.get(origin_of(info, name), "")
-    if way == BUILT or info.id not in map(digest_in, digests):  # no registry finds an image by its configuration
+    if way == BUILT or not info.is_in_containerd_store:  # no registry finds an image by its configuration
         return LOCAL
     return "" if info.identity is None else REGISTRY if info.identity.pull else LOCAL
 
@@ -106,7 +108,7 @@ class Inventory:
                 self.listed[other.id] = replace(
                     other, repo_tags=[it for it in other.repo_tags or () if it not in taken]
                 )
-        self.listed[image], self._inspected[image] = entry, (entry, info)
+        self.listed[image], self._inspected[image] = entry, (entry, await with_identity(self._engine, info))
 
     async def _observe(self, needed: Collection[str], arrivals: Mapping[str, Arrival]) -> dict[str, ObservedImage]:
         self._inspected = {image: both for image, both in self._inspected.items() if both[0] == self.listed.get(image)}
@@ -122,5 +124,5 @@ class Inventory:
         if entry.id not in self._inspected:
             if (info := await find(self._engine, entry.id)) is None:
                 return None
-            self._inspected[entry.id] = entry, info
+            self._inspected[entry.id] = entry, await with_identity(self._engine, info)
         return self._inspected[entry.id][1]

@@ -1,14 +1,16 @@
 """Decides when a host's copy of an image may stand in for the registry's answer. Pure.
 
 The registry decides what its tags mean. A copy stands in only if it was built here, or if the registry is unreachable.
-Pitfall: the containerd store gives every image a registry digest, and only engines with API 1.53 say where it is from.
+Pitfalls of the containerd store: it gives every image a registry digest, and only engines with API 1.53 say where it is
+from. They name that registry without its port. An image that was migrated from the classic store has no such record,
+but keeps its registry's digest beside the new one.
 """
 
 from __future__ import annotations
 
 import enum
 
-from .references import ImageInfo, digest_in, image_reference, registry_host, repository
+from .references import ImageInfo, digest_in, full_name, registry_host, repository
 
 
 class ImageOrigin(enum.Enum):
@@ -57,18 +59,26 @@ def failure_of(status: int, message: str) -> Failure:
 def registry_digest(info: ImageInfo, reference: str) -> str:
     """The image's digest in the reference's repository; "" if it has none."""
     wanted = repository(reference)
-    return next((digest_in(one) for one in info.repo_digests or () if repository(one) == wanted), "")
+    digests = [digest_in(one) for one in info.repo_digests or () if repository(one) == wanted]
+    return next((digest for digest in digests if digest != info.id), digests[0] if digests else "")
 
 
 def origin_of(info: ImageInfo, reference: str) -> ImageOrigin:
     """Where the image that has this name is from."""
-    digest = registry_digest(info, reference)
-    if digest != info.id:
-        return ImageOrigin.PULLED if digest else ImageOrigin.BUILT
+    if registry_digest(info, reference) not in ("", info.id):
+        return ImageOrigin.PULLED
+    if not info.is_in_containerd_store:
+        return ImageOrigin.BUILT
     if info.identity is None:
         return ImageOrigin.UNKNOWN
-    sources = {repository(image_reference(one.repository)) for one in info.identity.pull or ()}
-    return ImageOrigin.PULLED if repository(reference) in sources else ImageOrigin.BUILT
+    sources = {one.repository for one in info.identity.pull or ()}
+    return ImageOrigin.PULLED if _name_source(reference) in sources else ImageOrigin.BUILT
+
+
+def _name_source(reference: str) -> str:
+    """Return the repository as an identity names it: in full, and without the registry's port."""
+    host, slash, path = repository(reference).partition("/")
+    return full_name(host.partition(":")[0] + slash + path)
 
 
 def is_bare(reference: str) -> bool:

@@ -10,8 +10,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 import msgspec
+from msgspec.structs import replace
 
 from swarm_agent.system.engine import EngineHttp, suppress_refusal
+
+IDENTITY_API = (1, 53)
 
 
 class PulledFrom(msgspec.Struct, frozen=True, rename="pascal"):
@@ -19,7 +22,8 @@ class PulledFrom(msgspec.Struct, frozen=True, rename="pascal"):
 
 
 class ImageIdentity(msgspec.Struct, frozen=True, rename="pascal"):
-    """What the containerd store knows of an image's origin (API 1.53). A push counts as a pull."""
+    """What the containerd store knows of an image's origin (API 1.53). A push counts as a pull. The engine omits it
+    if it would be empty, and in lists; see `with_identity`."""
 
     pull: list[PulledFrom] | None = None
 
@@ -47,6 +51,11 @@ class ImageInfo(msgspec.Struct, frozen=True, rename="pascal"):
     config: ImageConfig | None = None
     parent_id: str = ""  # only in image lists
     root_fs: RootFS = msgspec.field(default=RootFS(), name="RootFS")  # not in image lists
+
+    @property
+    def is_in_containerd_store(self) -> bool:
+        """That store gives each name a registry digest, which is the id. False for an image without a name."""
+        return self.id in map(digest_in, self.repo_digests or ())
 
     def is_in(self, name: str) -> bool:
         """Whether one of its tags is in the repository of this name."""
@@ -106,6 +115,17 @@ async def find(engine: EngineHttp, reference: str) -> ImageInfo | None:
         with suppress_refusal(400, 404):
             return await engine.get(ImageInfo, f"/images/{name}/json")
     return None
+
+
+async def with_identity(engine: EngineHttp, info: ImageInfo) -> ImageInfo:
+    """Return the result of `find` with an empty identity, if the engine would have reported a pull.
+
+    `engine` must use the engine's newest API version. Raises EngineError."""
+    if info.identity is not None or not info.is_in_containerd_store:
+        return info
+    async with engine.open("GET", "/_ping") as reply:
+        version = tuple(int(part) for part in reply.headers.get("Api-Version", "").split(".") if part.isdecimal())
+    return replace(info, identity=ImageIdentity()) if version >= IDENTITY_API else info
 
 
 def name_for(info: ImageInfo, reference: str) -> str:

@@ -2,75 +2,49 @@
 
 from __future__ import annotations
 
-import asyncio
-from dataclasses import dataclass, field
 from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from aiohttp import web
 
 from swarm_agent.api import images
-from swarm_agent.images.arrivals import PULLED
+from swarm_agent.images.arrivals import PULLED, RECEIVED
 from swarm_agent.model.service.depends_on import STACK
+from tests.engine_answers.recordings import REGISTRY, make_digest, read_error, serve_image
 from tests.unit.api import keyed_kit
 from tests.unit.api.kit import NODE_ID, open_door
 
-PRIVATE, HUB, BARE = "reg.example:5000/app:1", "team/app:1", "app:1"
-ID, OLD, NEW = (f"sha256:{digit * 64}" for digit in "123")
+PRIVATE, HUB, BARE = f"{REGISTRY}/pulled:1", "team/app:1", "app:1"
+ID, OLD, NEW = map(make_digest, (1, 2, 3))
 RESOLVED = 200, {"Descriptor": {"digest": NEW}, "Platforms": [{"architecture": "arm64", "os": "linux"}]}
+# Debian's registry, which the recordings use, gives none of these three.
 LIMITED = 429, {"message": "toomanyrequests: You have reached your pull rate limit"}
 BROKEN = 500, {"message": "received unexpected HTTP status: 500 Internal Server Error"}
 DENIED = 401, {"message": "unauthorized: authentication required"}
-ABSENT = 404, {"message": "manifest unknown: manifest unknown"}
-DOWN = 500, {"message": 'Get "https://reg.example:5000/v2/": dial tcp 10.1.1.9:5000: connect: connection refused'}
+ABSENT, NO_LOGIN, DOWN = (read_error("29.7-containerd", f"resolve {it}") for it in ("absent", "denied", "unreachable"))
 
 
-def copy_of(name: str, kind: str) -> dict[str, Any]:
-    """What the engine says about its image."""
-    repository = name.rpartition(":")[0]
-    containerd = {"RepoDigests": [f"{repository}@{ID}"]}
-    return {"Id": ID, "Architecture": "amd64", "Os": "linux"} | {
-        "built": {},
-        "tagged": {"RepoDigests": [f"alpine@{OLD}"]},
-        "pulled": {"RepoDigests": [f"{repository}@{OLD}"]},
-        "containerd": containerd,
-        "containerd built": containerd | {"Identity": {"Build": [{"Ref": "x"}]}},
-        "containerd pulled": containerd | {"Identity": {"Pull": [{"Repository": repository}]}},
+def give_copy(engine, name: str, kind: str) -> None:
+    pulled = {PRIVATE: "pulled", HUB: "pulled from Docker Hub", BARE: "pulled official"}[name]
+    recording, way = {
+        "built": ("20.10-classic", "built"),
+        "tagged": ("28.5-classic", "retagged"),
+        "pulled": ("28.5-classic", pulled),
+        "containerd": ("28.5-containerd", "built"),
+        "containerd built": ("29.7-containerd", "built with BuildKit"),
+        "containerd loaded": ("29.7-containerd", "loaded"),
+        "containerd pulled": ("29.7-containerd", pulled),
+        "migrated": ("29.7-containerd-from-28.5-classic", pulled),
     }[kind]
-
-
-@dataclass
-class RegistryEngine:
-    """An engine with one image, in front of a registry."""
-
-    image: dict[str, Any] | None = None
-    answer: tuple[int, Any] = RESOLVED
-    anonymous_answer: tuple[int, Any] | None = None  # if it differs
-    delay: float = 0
-    credentials: list[str | None] = field(default_factory=list)
-
-    async def handle(self, request: web.Request) -> web.Response:
-        if "/distribution/" in request.path:
-            self.credentials.append(request.headers.get("X-Registry-Auth"))
-            await asyncio.sleep(self.delay)
-            status, body = self.answer if self.credentials[-1] else self.anonymous_answer or self.answer
-            return web.json_response(body, status=status)
-        if request.path.startswith("/images/") and self.image is None:
-            return web.json_response({"message": "No such image"}, status=404)
-        return web.json_response(self.image)
+    engine.hold(recording, way, name)
 
 
 @pytest.fixture
 async def world(tmp_path):
-    engine = RegistryEngine()
-    runner = web.ServerRunner(web.Server(engine.handle, handler_cancellation=True), shutdown_timeout=0.1)
-    await runner.setup()
-    await web.UnixSite(runner, str(tmp_path / "engine.sock")).start()
-    async with open_door(tmp_path, tmp_path / "engine.sock") as door:
+    async with serve_image(tmp_path / "engine.sock") as engine, open_door(tmp_path, tmp_path / "engine.sock") as door:
+        engine.answer = RESOLVED
         await door.call("POST", "/swarm/init", {})
         yield door, engine
-    await runner.cleanup()
 
 
 def service(image: str, name: str = "app", **task: Any) -> dict[str, Any]:
@@ -79,7 +53,7 @@ def service(image: str, name: str = "app", **task: Any) -> dict[str, Any]:
 
 async def test_the_registry_gets_the_credentials_and_wins_over_a_copy(world):
     door, engine = world
-    engine.image = copy_of(PRIVATE, "built")
+    give_copy(engine, PRIVATE, "built")
     assert await door.call("GET", f"/distribution/{PRIVATE}/json", headers={"X-Registry-Auth": "c2VjcmV0"}) == RESOLVED
     assert engine.credentials == ["c2VjcmV0"]
 
@@ -88,14 +62,16 @@ async def test_the_registry_gets_the_credentials_and_wins_over_a_copy(world):
 async def test_a_slow_registry_is_awaited(world, monkeypatch, name, kind):
     door, engine = world
     monkeypatch.setattr(images, "LOCAL_TIMEOUT", 0.001)
-    engine.image, engine.delay = copy_of(name, kind), 0.05
+    give_copy(engine, name, kind)
+    engine.delay = 0.05
     assert await door.call("GET", f"/distribution/{name}/json") == RESOLVED
 
 
 async def test_a_local_build_does_not_wait_for_docker_hub(world, monkeypatch):
     door, engine = world
     monkeypatch.setattr(images, "LOCAL_TIMEOUT", 0.001)
-    engine.image, engine.delay = copy_of(BARE, "built"), 3600
+    give_copy(engine, BARE, "built")
+    engine.delay = 3600
     _, body = await door.call("GET", "/distribution/app:1/json")
     assert (body["Descriptor"]["digest"], body["StandIn"], body["Warnings"]) == (ID, "built", [])
 
@@ -105,8 +81,8 @@ async def test_a_local_build_does_not_wait_for_docker_hub(world, monkeypatch):
     [
         *(
             (PRIVATE, kind, answer)
-            for kind in ("pulled", "containerd pulled")
-            for answer in (LIMITED, BROKEN, DENIED, ABSENT)
+            for kind in ("pulled", "containerd pulled", "migrated")
+            for answer in (LIMITED, BROKEN, DENIED, NO_LOGIN, ABSENT)
         ),
         *((PRIVATE, "containerd", answer) for answer in (LIMITED, BROKEN, DENIED)),
         (BARE, "pulled", LIMITED),
@@ -116,7 +92,8 @@ async def test_a_local_build_does_not_wait_for_docker_hub(world, monkeypatch):
 )
 async def test_a_pulled_copy_does_not_hide_the_registrys_refusal(world, name, kind, answer):
     door, engine = world
-    engine.image, engine.answer = copy_of(name, kind), answer
+    give_copy(engine, name, kind)
+    engine.answer = answer
     assert await door.call("GET", f"/distribution/{name}/json") == answer
 
 
@@ -134,19 +111,31 @@ async def test_a_pulled_copy_does_not_hide_the_registrys_refusal(world, name, ki
         (PRIVATE, "built", DOWN, ID, True),
         (PRIVATE, "pulled", DOWN, OLD, True),
         (PRIVATE, "containerd pulled", DOWN, ID, True),
+        (PRIVATE, "containerd loaded", ABSENT, ID, False),
+        (PRIVATE, "containerd loaded", NO_LOGIN, ID, True),
+        (PRIVATE, "migrated", DOWN, OLD, True),
     ],
 )
 async def test_when_a_copy_stands_in(world, name, kind, answer, digest, warned):
     door, engine = world
-    engine.image, engine.answer = copy_of(name, kind), answer
+    give_copy(engine, name, kind)
+    engine.answer = answer
     status, body = await door.call("GET", f"/distribution/{name}/json")
     assert (status, body["Descriptor"]["digest"], bool(body["Warnings"])) == (200, digest, warned)
     assert body["Platforms"] == [{"architecture": "amd64", "os": "linux"}]
 
 
+async def test_a_copy_from_another_host_does_not_pass_for_a_loaded_image(world):
+    door, engine = world
+    give_copy(engine, PRIVATE, "containerd loaded")
+    door.node.image_upkeep, engine.answer = SimpleNamespace(way_of={ID: RECEIVED}.get), NO_LOGIN
+    assert await door.call("GET", f"/distribution/{PRIVATE}/json") == NO_LOGIN
+
+
 async def test_the_create_and_update_that_follow_repeat_the_warning(world):
     door, engine = world
-    engine.image, engine.answer = copy_of(PRIVATE, "pulled"), DOWN
+    give_copy(engine, PRIVATE, "pulled")
+    engine.answer = DOWN
     spec = service(f"{PRIVATE}@{OLD}")
     [warning] = (await door.call("GET", f"/distribution/{PRIVATE}/json"))[1]["Warnings"]
     assert "connection refused" in warning and "outdated" in warning
@@ -165,7 +154,8 @@ async def test_the_create_and_update_that_follow_repeat_the_warning(world):
 
 async def test_a_service_keeps_its_platforms_while_the_registry_is_down(world):
     door, engine = world
-    engine.image, engine.answer = copy_of(PRIVATE, "pulled"), DOWN
+    give_copy(engine, PRIVATE, "pulled")
+    engine.answer = DOWN
     both = [{"Architecture": name, "OS": "linux"} for name in ("amd64", "arm64")]
     await door.call("POST", "/services/create", service(f"{PRIVATE}@{OLD}", Placement={"Platforms": both}))
     _, body = await door.call("GET", f"/distribution/{PRIVATE}/json")
@@ -178,7 +168,8 @@ async def test_a_service_keeps_its_platforms_while_the_registry_is_down(world):
 )
 async def test_an_outage_is_told_for_a_registrys_image(world, name, kind, has_error):
     door, engine = world
-    engine.image, engine.answer = copy_of(name, kind), DOWN
+    give_copy(engine, name, kind)
+    engine.answer = DOWN
     _, body = await door.call("GET", f"/distribution/{name}/json")
     assert ("RegistryError" in body) == has_error
 
@@ -188,7 +179,7 @@ async def test_a_question_for_the_local_copy_does_not_reach_the_registry(world, 
     door, engine = world
     path = f"/distribution/{PRIVATE}/json?local=true"
     assert (await door.call("GET", path))[0] == 404
-    engine.image = copy_of(PRIVATE, kind)
+    give_copy(engine, PRIVATE, kind)
     _, body = await door.call("GET", path)
     assert (body["Descriptor"]["digest"], body["Warnings"], engine.credentials) == (digest, [], [])
 
@@ -220,7 +211,7 @@ async def test_a_refused_login_gives_a_key_only_what_it_gets_without_one(world, 
     async with keyed_kit.open_keyed(door) as keyed:
         door.node.engines[NODE_ID] = tmp_path / "engine.sock"
         door.node.image_upkeep = SimpleNamespace(way_of=lambda image: PULLED)
-        engine.image = copy_of(PRIVATE, "pulled")  # for another stack
+        give_copy(engine, PRIVATE, "pulled")  # for another stack
         engine.answer, engine.anonymous_answer = EXPIRED, anonymous_answer
         spec = {**service(PRIVATE, "shop_app"), "Labels": {STACK: "shop"}}
         plain = keyed_kit.request("POST", "/services/create", spec)

@@ -68,9 +68,10 @@ async def _verdict(context: KeyedContext, reference: str) -> ImageVerdict:
     nodes, copies = view.all(Node), []
     answers = await images.query_engines(context, nodes, lambda engine: find(engine, reference))
     for node, info in zip(nodes, answers, strict=True):
-        if isinstance(info, ImageInfo):
-            is_here = node.id == context.node.node_id
-            copies.append(_own_copy(context, info) if is_here else HostCopy(info, node.spec.role == "manager"))
+        if isinstance(info, ImageInfo) and node.id == context.node.node_id:
+            copies.append(_own_copy(context, await images.identify_own(context, info)))
+        elif isinstance(info, ImageInfo):
+            copies.append(HostCopy(info, node.spec.role == "manager"))
     return rules.verdict(view, grant, reference, copies)
 
 

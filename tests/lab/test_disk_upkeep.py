@@ -9,6 +9,7 @@ import re
 import subprocess
 import tarfile
 import time
+import uuid
 
 import pytest
 
@@ -21,9 +22,9 @@ from swarm_agent.model.image.images import BuildNote
 from swarm_agent.system.engine import EngineHttp
 from swarm_agent.worker.engine_calls import Engine
 from swarm_agent.worker.log_limit import OPTIONS, LogLimit
-from tests.support import programs
+from tests.support.loopback_registry import run_registry
 from tests.support.private_engine import IMAGE, PrivateEngine, missing
-from tests.support.waiting import eventually, until
+from tests.support.waiting import until
 from tests.unit.api.kit import SmallNode, open_door
 
 pytestmark = pytest.mark.skipif(bool(missing()), reason=missing() or "-")
@@ -95,7 +96,11 @@ async def test_only_unneeded_builds_go(host, engine):
     host.upkeep.order(ImageOrders(needed=[key_of(needed)]))
     await until(lambda: old not in host.sharing.arrivals.known)
     left = set(engine.docker("images", "-aq", "--no-trunc").split())
-    assert old not in left and {unnamed, needed, stopped, adopted, base, new} <= left
+    assert old not in left and {unnamed, needed, stopped, adopted, new} <= left
+    # The classic store keeps a base for its children. The containerd store keeps only the layers that they need.
+    assert base in left or engine.store == "containerd"
+    assert engine.docker("run", "--rm", "--network=none", "child:1", "cat", "/d") == "d"
+    engine.docker("save", "--output", str(engine.folder / "child.tar"), "child:1")
 
 
 @pytest.fixture
@@ -238,43 +243,53 @@ async def test_a_pull_is_the_clusters_unless_the_owner_had_that_name(host):
 
 
 @pytest.fixture
-def registry(engine, tmp_path):
-    """Debian's registry on the engine's own loopback."""
-    settings = {
-        "version": "0.1",
-        "log": {"level": "error"},
-        "storage": {"inmemory": {}},
-        "http": {"addr": "127.0.0.1:5000"},
-    }
-    (tmp_path / "registry.yml").write_text(json.dumps(settings))
-    program = programs.from_debian("docker-registry", "usr/bin/docker-registry", "bookworm")
-    inside = ["nsenter", f"--net=/run/netns/{engine.namespace}"]
-    with subprocess.Popen([*inside, program, "serve", tmp_path / "registry.yml"], stdout=subprocess.DEVNULL) as server:
-        try:
-            eventually(lambda: ":5000" in subprocess.check_output([*inside, "ss", "-ltn"], text=True))
-            yield "127.0.0.1:5000"
-        finally:
-            server.kill()
+def registry(engine):
+    with run_registry(engine) as address:
+        yield address
 
 
-@pytest.mark.parametrize("pinned", [False, True])
-@pytest.mark.parametrize("owner_too", [False, True])
-async def test_an_image_from_two_repositories_goes_unless_one_pull_was_the_owners(
-    host, engine, registry, pinned, owner_too
+@pytest.mark.parametrize(
+    ("first", "second", "is_first_the_owners"),
+    [
+        *((f"staging{it}", f"production{it}", owner) for it in (":1", ":1@", "@") for owner in (False, True)),
+        ("staging:1@", "staging:2@", False),
+        ("staging:1", "production:1@", False),
+        ("staging:1@", "production:1", True),
+    ],
+)
+async def test_an_image_with_two_names_goes_unless_one_pull_was_the_owners(
+    host, engine, registry, first, second, is_first_the_owners
 ):
-    """Teams promote an image from one repository to the next."""
-    tags = [f"{registry}/{name}:1" for name in ("staging", "production")]
-    image = await host.build(tags[0], f"promoted-{pinned}-{owner_too}")
-    engine.docker("tag", *tags)
-    digests = [re.search(r"sha256:\w+", engine.docker("push", tag))[0] for tag in tags]
+    """Teams promote an image from one repository to the next. "@" stands for the digest."""
+    image = await host.build("promoted:1", uuid.uuid4().hex)
+    for tag in ("staging:1", "staging:2", "production:1"):
+        engine.docker("tag", image, f"{registry}/{tag}")
+        digest = re.search(r"sha256:\w+", engine.docker("push", f"{registry}/{tag}"))[0]
     engine.docker("rmi", "--force", image)
-    for tag, digest in zip(tags, digests, strict=True):
-        name = f"{tag}@{digest}" if pinned else tag
-        async with contextlib.nullcontext() if owner_too and tag == tags[0] else host.sharing.pulling(name):
-            engine.docker("pull", name)
+    for short in (first, second):
+        name = f"{registry}/{short}".replace("@", f"@{digest}")
+        async with contextlib.nullcontext() if is_first_the_owners and short == first else host.sharing.pulling(name):
+            await host.api.pull(name, "", lambda: None)
+    await sweep_all(host)
+    assert (image in await list_images(host.api)) == is_first_the_owners
+
+
+async def test_an_image_stays_that_the_owner_has_pulled_by_digest_after_the_cluster(host, engine, registry):
+    image = await host.build(f"{registry}/ours:1", "owners-pull")
+    engine.docker("tag", image, f"{registry}/theirs:1")
+    for name in ("ours", "theirs"):
+        digest = re.search(r"sha256:\w+", engine.docker("push", f"{registry}/{name}:1"))[0]
+    engine.docker("rmi", "--force", image)
+    async with host.sharing.pulling(ours := f"{registry}/ours:1@{digest}"):
+        await host.api.pull(ours, "", lambda: None)
+    engine.docker("pull", theirs := f"{registry}/theirs@{digest}")
+    await sweep_all(host)
+    assert theirs in engine.docker("image", "inspect", "--format={{.RepoDigests}}", image)
+
+
+async def sweep_all(host):
     cleaner, later = cleanup.ImageCleaner(host.api, host.sharing.arrivals), time.time() + 2 * cleanup.FRESH
     await cleaner.sweep(await list_images(host.api), cleanup.Retention((), 0), later, at_once=True)
-    assert (image in engine.docker("images", "-aq", "--no-trunc").split()) == owner_too
 
 
 async def test_spares_share_layers_and_follow_the_orders(host):

@@ -21,13 +21,13 @@ import pytest
 
 from swarm_agent.gossip.seal import Keyring
 from swarm_agent.gossip.streams import StreamServer
+from swarm_agent.images import containerd_store
 from swarm_agent.images.archive import EngineArchive
 from swarm_agent.images.cache import LayerCache
 from swarm_agent.images.cleanup import ImageCleaner, Retention
 from swarm_agent.images.contents import digest_of
 from swarm_agent.images.exchange import GREETING, LayerRequest
 from swarm_agent.images.inventory import list_images
-from swarm_agent.images.layers import find_layers
 from swarm_agent.images.sharing import ImageSharing
 from swarm_agent.model.image.images import ImageOffer, ImageRequest
 from swarm_agent.model.transfers import Source, Ticket
@@ -167,7 +167,9 @@ async def fetched(cluster: Cluster, engine: PrivateEngine, folder: Path | None =
         await target.stop()
 
 
-def test_layers_from_the_engine_store_match_docker_save(engine: PrivateEngine, tmp_path: Path) -> None:
+def test_layers_from_the_engine_store_match_docker_save(
+    engine: PrivateEngine, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """With links, long names and names that are not UTF-8, and a file that a later layer removes."""
     tree = tmp_path / "tree"
     (tree / ("long" * 30) / ("name" * 30)).mkdir(parents=True)
@@ -178,8 +180,9 @@ def test_layers_from_the_engine_store_match_docker_save(engine: PrivateEngine, t
     (tmp_path / "Dockerfile").write_text(f"FROM {IMAGE}\nCOPY tree /tree\nRUN rm /tree/hard; touch /new\n")
     engine.docker("build", "--network", "none", "-t", "odd:1", str(tmp_path))
     image = engine.docker("image", "inspect", "-f", "{{.Id}}", "odd:1")
+    monkeypatch.setattr(containerd_store, "SETTINGS", engine.folder / "containerd.toml")
     archive = EngineArchive(engine.socket)
-    stored, layers = find_layers(archive.folder(), image)
+    stored, layers = archive.find_in_store(image)
     saved = archive._save(image, tmp_path)
     assert stored == saved and len(layers) == 3
     for layer in layers:

@@ -71,10 +71,10 @@ def _list_abandoned_tags(info: ImageInfo, rules: Retention) -> list[str]:
 
 
 def _names_to_delete(info: ImageInfo) -> list[str]:
-    """The id comes last. By id, the engine refuses an image that has two tags, or names in two repositories."""
-    tags = info.repo_tags or []
-    first, *others = [*tags, *(info.repo_digests or ())] or [info.id]
-    surplus = [name for name in others if name in tags or repository(name) != repository(first)]
+    """The id comes last. By id, the engine refuses an image that has two tags, or names in two repositories. In the
+    containerd store, a pinned pull keeps its tag: NAME:TAG@DIGEST."""
+    first, *others = [*(info.repo_tags or ()), *(info.repo_digests or ())] or [info.id]
+    surplus = [name for name in others if name.partition("@")[0] != repository(first)]
     return [*surplus, info.id]
 
 
@@ -83,7 +83,9 @@ def is_adopted(info: ImageInfo, arrival: Arrival) -> bool:
     ours = {arrival.tag, *arrival.earlier_tags}
     if any(tag not in ours and not tag.startswith(BUILDS) for tag in info.repo_tags or ()):
         return True
-    sources = {repository(it) for it in info.repo_digests or () if digest_in(it) != info.id}
+    # The containerd store gives each tag a digest, which is the id. Any other digest is from a pull.
+    pulls = [it for it in info.repo_digests or () if digest_in(it) != info.id or not info.is_in(repository(it))]
+    sources = set(map(repository, pulls))
     return bool(sources - {repository(arrival.reference), *arrival.earlier_sources})
 
 

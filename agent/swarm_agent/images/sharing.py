@@ -38,7 +38,7 @@ from .cache import LayerCache
 from .exchange import ImageUnavailable
 from .platforms import can_run, may_be_content
 from .receiving import Receiver
-from .references import ImageInfo, digest_in, find, name_for
+from .references import ImageInfo, digest_in, find, name_for, repository
 from .spares import CopyTooLarge, OwnLayers, Spares, SpareWriter
 
 log = logging.getLogger(__name__)
@@ -135,6 +135,10 @@ class ImageSharing:
     async def pulling(self, reference: str, inspected: ImageInfo | None = None) -> AsyncIterator[None]:
         """Note what the block pulls. `inspected`: the image, if the caller has just found it. Raises EngineError."""
         before = inspected or await self.inspect(reference)
+        if before is not None and before.id in self.arrivals.known:
+            # The containerd store finds an image by its digest alone, also under another repository's name.
+            names = (*(before.repo_tags or ()), *(before.repo_digests or ()))
+            before = before if repository(reference) in map(repository, names) else None
         yield
         await self.pulled(reference, before.id if before else "")
 

@@ -293,7 +293,7 @@ service inspect --format {{{{.UpdateStatus.State}}}} other
 service update --image redis:3.0.7 --no-resolve-image --update-failure-action rollback --rollback-monitor 100ms other
 service update --image redis:broken --no-resolve-image other
 service inspect --format "{{{{.Spec.TaskTemplate.ContainerSpec.Image}}}} {{{{.UpdateStatus.State}}}}" other => \
-    ^redis:3.0.7 rollback_completed$
+    ^redis:3.0.7(@\\S+)? rollback_completed$
 service update --image redis:3.0.6 --no-resolve-image --quiet other
 service ls
 service ls -q -f name=full

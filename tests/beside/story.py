@@ -165,6 +165,7 @@ _OVERWRITTEN = [
         (r"-----BEGIN CERTIFICATE-----.*?-----END CERTIFICATE-----", "CERTIFICATE"),
         (r"SWMTKN-1-[0-9a-z]{50}-[0-9a-z]{25}", "TOKEN"),
         (r"SWMKEY-1-[A-Za-z0-9+/]{43}", "KEY"),
+        (r"@sha256:[0-9a-f]{64}\b", ""),  # only we pin an image that no registry has
         (r"\b[0-9a-f]{64}\b", "HEXID"),
         (r"\b[0-9a-z]{25}\b", "ID"),
         (r"(?<=\.\d\.)[0-9a-z]{12}\b", "SHORTID"),

@@ -65,7 +65,7 @@ class RecordedEngine:
             return 200, [self.listed] if self.listed else []
         if request.path.startswith("/images/"):
             return (200, self.inspected) if self.inspected else read_error("28.5-classic", "inspect a missing image")
-        return 200, {}
+        return 200, [] if request.path == "/networks" else {}
 
 
 @contextlib.asynccontextmanager

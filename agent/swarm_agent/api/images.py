@@ -15,7 +15,6 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import TypeVar
 
-import msgspec
 from msgspec.structs import replace
 
 from swarm_agent.images.arrivals import RECEIVED
@@ -84,24 +83,24 @@ class PushRequest(Object, frozen=True):
     start: bool = always(bool)
 
 
-async def distribution(context: LocalContext) -> Response:
+async def distribution(context: LocalContext, seconds: float = REGISTRY_TIMEOUT) -> Response:
     """Return the registry's response. If it fails, an image of that name on this host or another manager may stand in
-    (images/origins.py). With `local`, only such an image counts. Raises NotFound."""
+    (images/origins.py). With `local`, only such an image counts. The registry has `seconds`. Raises NotFound."""
     if digest_in(context.term) or not locations.is_sharing(context.node.manager().store.view()):
         return await look_up(context)
     reference = image_reference(context.term)
     own = await find_own(context, reference)
     if context.request.flag("local"):
-        copy = own or await _on_managers(context, reference)
+        copy = own or await find_on_managers(context, reference)
         if not isinstance(copy, ImageInfo):
             raise NotFound(copy or "no manager has an image of this name")
         return _stand_in(context, reference, copy, None)
     is_local = own is not None and is_bare(reference) and origin_of(own, reference) is ImageOrigin.BUILT
-    answer = await ask_registry(context, LOCAL_TIMEOUT if is_local else REGISTRY_TIMEOUT)
+    answer = await ask_registry(context, LOCAL_TIMEOUT if is_local else seconds)
     if answer.status == 200:
         context.engine.stand_ins.forget(reference)
         return answer
-    info = own or await _on_managers(context, reference)
+    info = own or await find_on_managers(context, reference)
     if not isinstance(info, ImageInfo):
         return answer
     reason = message_of(answer.body)
@@ -168,29 +167,17 @@ def _platforms_of(context: LocalContext, pinned: str) -> list[Platform]:
     """The platforms of a service that already runs this image."""
     for service in context.node.manager().store.view().all(Service):
         placement = service.spec.task_template.placement
-        if placement is not None and placement.platforms and _image_of(service.spec) == pinned:
+        if placement is not None and placement.platforms and image_of(service.spec) == pinned:
             return placement.platforms
     return []
 
 
-def _image_of(spec: ServiceSpec) -> str:
+def image_of(spec: ServiceSpec) -> str:
     container = spec.task_template.container_spec
     return image_reference(container.image) if container is not None else ""
 
 
-async def declare(ask_cluster: Callable[[LocalContext], Awaitable[Response]], context: LocalContext) -> Response:
-    """Create or update a service. The response repeats the warning that `distribution` gave about its image."""
-    response = await ask_cluster(context)
-    if response.status >= 300 or not context.engine.stand_ins:
-        return response
-    warning = context.engine.stand_ins.take(_image_of(context.request.json(ServiceSpec)))
-    if not warning:
-        return response
-    body = msgspec.json.decode(response.body)
-    return json_response({**body, "Warnings": [*(body.get("Warnings") or ()), warning]}, response.status)
-
-
-async def _on_managers(context: LocalContext, reference: str) -> ImageInfo | str | None:
+async def find_on_managers(context: LocalContext, reference: str) -> ImageInfo | str | None:
     """The newest image, or else why a manager that is up has not answered."""
     managers = [node for node in _nodes(context) if node.spec.role == "manager" and node.id != context.node.node_id]
     answers = await query_engines(context, managers, lambda engine: find(engine, reference))
@@ -245,7 +232,7 @@ async def pin(context: LocalContext) -> PushRequest:
         view = context.node.manager().store.view()
         (found,) = await query_engines(context, [find_node(view, wanted.source)], lambda it: find(it, reference))
     else:
-        found = await find(context.engine, reference) or await _on_managers(context, reference)
+        found = await find(context.engine, reference) or await find_on_managers(context, reference)
     if not isinstance(found, ImageInfo):
         where = f"node {wanted.source}" if wanted.source else "a manager (or name another node as the source)"
         reason = f" ({found})" if found else ""

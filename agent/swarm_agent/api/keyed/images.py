@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from swarm_agent.access import images as rules
 from swarm_agent.access.calls import require_stack
 from swarm_agent.access.images import HostCopy, ImageVerdict
-from swarm_agent.api import calls, folder_base, image_uploads, images
+from swarm_agent.api import calls, folder_base, image_pins, image_uploads, images
 from swarm_agent.api.message import Request, Response, Stream, json_response
 from swarm_agent.images.references import ImageInfo, digest_in, find, image_reference, repository
 from swarm_agent.model.errors import BadRequest, Forbidden, NotFound, concerning, message_of
@@ -109,16 +109,22 @@ async def declare(context: KeyedContext) -> Response:
     with concerning("Image"):
         for reference in sorted(rules.named_by(context.request.json(ServiceSpec).task_template)):
             await _require(context, reference)
-    return await images.declare(calls.ask_cluster, context)
+    return await image_pins.declare(calls.ask_cluster, context, partial(_may_use, context))
+
+
+async def _may_use(context: KeyedContext, reference: str) -> bool:
+    try:
+        await _require(context, reference)
+    except ImageRefused:
+        return False
+    return True
 
 
 async def list_hosts(context: KeyedContext) -> Response:
     """The hosts that have one image. No host has an image that the key may not use."""
     if not (name := context.request.query.get("name")):
         raise BadRequest("name the image")
-    try:
-        await _require(context, image_reference(name))
-    except ImageRefused:
+    if not await _may_use(context, image_reference(name)):
         return json_response([])
     hosts = await images.hosts_with(context, name)
     return json_response([replace(it, tags=rules.shown_tags(context.key.grant, it.tags)) for it in hosts])

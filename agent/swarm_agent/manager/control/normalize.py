@@ -34,7 +34,7 @@ def normalize_service(spec: specs.ServiceSpec, rng: random.Random) -> specs.Serv
     return replace(
         spec,
         name=spec.name or random_name(rng),
-        task_template=_task(spec.task_template),
+        task_template=normalize_task(spec.task_template),
         mode=_mode(spec.mode),
         update_config=_update(spec.update_config),
         rollback_config=_update(spec.rollback_config),
@@ -42,7 +42,7 @@ def normalize_service(spec: specs.ServiceSpec, rng: random.Random) -> specs.Serv
     )
 
 
-def _task(task: specs.TaskSpec) -> specs.TaskSpec:
+def normalize_task(task: specs.TaskSpec) -> specs.TaskSpec:
     if task.runtime not in ("", "container"):
         raise BadRequest("unsupported runtime")
     _not_negative(task.force_update, "TaskTemplate.ForceUpdate")

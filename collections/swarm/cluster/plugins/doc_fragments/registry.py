@@ -59,8 +59,9 @@ options:
       - When to resolve the image name to a digest. The service is pinned to that digest, so all hosts run the same
         build. The digest comes from the registry, or from the cluster if only its hosts have the image.
       - V(changed) resolves the name if the service is new or its image changes. V(always) also rolls out a new build
-        with the same name. With V(never), each host resolves the name itself. The registry is then asked only to test
-        a new Docker login before it replaces a service's stored one.
+        with the same name. With V(never), the module does not resolve the name, and asks the registry only to test
+        a new Docker login before it replaces a service's stored one. Each host then pulls the name itself, unless
+        the cluster pins it. The cluster pins a manager's own build, and a new image of a service that is pinned.
       - A digest given in the image is always kept, regardless of this option.
     type: str
     choices: [changed, always, never]

@@ -13,7 +13,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.cli
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources import jobs
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.fields import argument_spec
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.patch import differences, read
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.patch import differences, read, write
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.predictions import (
     REFUSED_NOW,
     predict_refusals,
@@ -23,6 +23,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resourc
     LoginOptions,
 )
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.service import (
+    IMAGE,
     RESOLVE,
     Services,
     force,
@@ -167,6 +168,9 @@ class Service(Declaration):
         self.services.log_in(change, current)
         if service and (forced or params.get("force_update")):
             force(change)
+            if params.get("resolve_image") == "never" and "@" not in (params["image"] or "@"):
+                # The agent may have pinned a build. Without that digest, the new tasks get the tag's current one.
+                write(change.wanted, IMAGE, read(change.wanted, IMAGE).partition("@")[0])
         state = read(service or {}, "UpdateStatus.State") or ""
         if service is None:
             self.note(f"created {self.name}", change.before, change.after)

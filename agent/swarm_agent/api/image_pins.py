@@ -1,0 +1,200 @@
+"""Creates and updates services, and pins an image that the client has named only by its tag.
+
+Clients pin an image with GET /distribution, but some do not: docker-py, `--no-resolve-image`, and `service update` of
+the docker CLI 29.2 to 29.5. Each host would then run whichever copy it has. So the agent pins the image in two cases:
+
+* The service is pinned. It stays so, to the build that the tag means now.
+* The tag names a manager's build, which no registry has. The request must replace the tasks anyway.
+
+Any other tag stays as it is, and each host pulls it before each task, as in Swarm.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import re
+from collections.abc import Awaitable, Callable
+from typing import Any, NamedTuple
+
+import msgspec
+from msgspec.structs import replace
+
+from swarm_agent.images.arrivals import PULLED
+from swarm_agent.images.origins import ImageOrigin, origin_of
+from swarm_agent.images.platforms import can_run
+from swarm_agent.images.references import ImageInfo, digest_in, find, image_reference, registry_host, repository
+from swarm_agent.manager.control import lookup
+from swarm_agent.manager.control.normalize import normalize_task
+from swarm_agent.manager.images import locations
+from swarm_agent.model.base import encode, read_json
+from swarm_agent.model.errors import ClusterError, message_of
+from swarm_agent.model.image.image_copies import REGISTRY
+from swarm_agent.model.objects import Node, Service
+from swarm_agent.model.specs import Platform, ServiceSpec, TaskSpec
+from swarm_agent.rpc.engine_streams import ASK_TIMEOUT
+from swarm_agent.system.engine import EngineError
+
+from . import images
+from .context import LocalContext
+from .message import Request, Response, json_response
+
+log = logging.getLogger(__name__)
+
+REGISTRY_TIMEOUT = 10.0  # seconds; the client has not asked for a lookup, and does not expect a long wait
+_TAGGED = re.compile(r"(?!sha256:)(\w[\w.:-]*/)*\w[\w.-]*:\w[\w.-]*", re.ASCII)
+_LOGIN = "x-registry-auth"
+
+MayUse = Callable[[str], Awaitable[bool]]
+
+
+class _Pin(NamedTuple):
+    digest: str = ""
+    warning: str = ""
+
+
+async def declare(
+    ask_cluster: Callable[[LocalContext], Awaitable[Response]], context: LocalContext, may_use: MayUse | None = None
+) -> Response:
+    """Create or update a service. `may_use` decides whether an access key's service may get a pinned reference.
+
+    The response repeats the warning that GET /distribution gave about the image."""
+    try:
+        request, warning = await _pin_request(context, may_use)
+    except ClusterError:  # an invalid request or a missing service; the leader words the error
+        request, warning = context.request, ""
+    response = await ask_cluster(replace(context, request=request))
+    if response.status >= 300:
+        return response
+    if context.engine.stand_ins:
+        warning = context.engine.stand_ins.take(images.image_of(request.json(ServiceSpec))) or warning
+    if not warning:
+        return response
+    body = msgspec.json.decode(response.body)
+    return json_response({**body, "Warnings": [*(body.get("Warnings") or ()), warning]}, response.status)
+
+
+async def _pin_request(context: LocalContext, may_use: MayUse | None) -> tuple[Request, str]:
+    """Return the request for the leader, and a warning or "". Raises ClusterError."""
+    request, view = context.request, context.node.manager().store.view()
+    if request.query.get("rollback") == "previous":
+        return request, ""
+    task = normalize_task(request.json(ServiceSpec).task_template)
+    stored = lookup.find(view, Service, context.term) if context.term else None
+    try:
+        pin = await _choose_pin(context, task, stored)
+    except (EngineError, TimeoutError) as error:
+        log.warning("cannot look up image %s: %s", task.container.image, error)
+        pin = _keep_pin(task, stored, str(error) or "the engine does not answer")
+    pinned = f"{task.container.image}@{pin.digest}"
+    if not pin.digest:
+        return request, pin.warning
+    if may_use is not None and not await may_use(image_reference(pinned)):
+        return request, ""
+    return replace(request, body=_write_pin(request.body, pinned, task, stored)), pin.warning
+
+
+async def _choose_pin(context: LocalContext, task: TaskSpec, stored: Service | None) -> _Pin:
+    """Raises EngineError and TimeoutError."""
+    reference = image_reference(task.container.image)
+    before = stored.spec.task_template if stored is not None else TaskSpec()
+    replaces_tasks = (task.container, task.force_update) != (before.container, before.force_update)
+    if not replaces_tasks or not _TAGGED.fullmatch(reference.partition("@")[0]):
+        return _Pin()
+    if digest_in(reference):
+        is_unchanged = stored is not None and reference == images.image_of(stored.spec)
+        return await _warn_of_new_build(context, reference) if is_unchanged else _Pin()
+    is_pinned = bool(digest_in(before.container.image))
+    if not is_pinned and not await _has_build(context, reference):
+        return _Pin()
+    answer = await _resolve(context, reference, stored)
+    if answer.status != 200:
+        return _keep_pin(task, stored, message_of(answer.body))
+    resolved = read_json(answer.body)
+    may_be_outdated = "RegistryError" in resolved
+    is_build = "StandIn" in resolved and not may_be_outdated
+    if not (is_pinned and may_be_outdated):  # without a pin, the hosts would use such a copy without a warning too
+        context.engine.stand_ins.forget(reference)
+    return _Pin(resolved.get("Descriptor", {}).get("digest", "")) if is_pinned or is_build else _Pin()
+
+
+async def _resolve(context: LocalContext, reference: str, stored: Service | None) -> Response:
+    """Ask what a tag means, with the login that the hosts would pull it with. A key has only its own login."""
+    login = context.request.headers.get(_LOGIN, "")
+    is_same_registry = stored is not None and registry_host(images.image_of(stored.spec)) == registry_host(reference)
+    if stored is not None and is_same_registry and not context.request.key_id:
+        login = login or stored.registry_auth
+    path, headers = f"/distribution/{reference}/json", {_LOGIN: login} if login else {}
+    request = Request(method="GET", path=path, headers=headers, version=context.request.version)
+    async with asyncio.timeout(REGISTRY_TIMEOUT + 2 * ASK_TIMEOUT):
+        return await images.distribution(replace(context, request=request, term=reference), REGISTRY_TIMEOUT)
+
+
+def _keep_pin(task: TaskSpec, stored: Service | None, reason: str) -> _Pin:
+    """Return the present digest, if the service already runs the tag that could not be resolved."""
+    name, _, digest = (stored.spec.task_template.container.image if stored is not None else "").partition("@")
+    if not digest or image_reference(name) != image_reference(task.container.image):
+        return _Pin()
+    reason = " ".join(reason.split()).rstrip(".")
+    return _Pin(digest, f"cannot resolve image {name}: {reason}. The service keeps its present build {digest[:19]}.")
+
+
+async def _has_build(context: LocalContext, reference: str) -> bool:
+    """Return whether a manager's image of this tag may be a local build, and can serve all hosts."""
+    view = context.node.manager().store.view()
+    if not locations.is_sharing(view):
+        return False
+    async with asyncio.timeout(ASK_TIMEOUT):
+        own = await images.find_own(context, reference)
+    copy = own or await images.find_on_managers(context, reference)
+    if not isinstance(copy, ImageInfo):
+        return False
+    if origin_of(copy, reference) is ImageOrigin.PULLED or images.way_of(context, copy) == PULLED:
+        return False
+    # Without a registry, a cluster with two architectures needs a build for each under the same tag.
+    unfit = [node for node in view.all(Node) if not can_run(node.description.platform.architecture, copy.architecture)]
+    answers = await images.query_engines(context, unfit, lambda engine: find(engine, reference))
+    return not any(isinstance(answer, ImageInfo) for answer in answers)
+
+
+async def _warn_of_new_build(context: LocalContext, pinned: str) -> _Pin:
+    """Return a warning if the tag has moved. Swarm would run the new build, because it pins no local image."""
+    name, _, digest = pinned.partition("@")
+    record = locations.record_of(context.node.manager().store.view(), pinned)
+    if record is not None and record.origin == REGISTRY:
+        return _Pin()
+    async with asyncio.timeout(ASK_TIMEOUT):
+        own = await images.find_own(context, name)
+    if own is None or own.id == digest or images.way_of(context, own) or origin_of(own, name) is ImageOrigin.PULLED:
+        return _Pin()
+    service = context.request.json(ServiceSpec).name
+    return _Pin(
+        warning=f"the service keeps its build {digest[:19]}, although {name} names another build on this manager. "
+        f"To run that one, use `swarm docker service update --image {name} {service}`."
+    )
+
+
+def _write_pin(body: bytes, pinned: str, task: TaskSpec, stored: Service | None) -> bytes:
+    """Return the body with the pinned image. It keeps all other fields, because the leader may know more of them."""
+    document = read_json(body)
+    for template in _list_fields(document, "tasktemplate"):
+        for container in _list_fields(template, "containerspec"):
+            container.update({key: pinned for key in container if key.lower() == "image"})
+        if platforms := _list_lost_platforms(task, stored):
+            placements = _list_fields(template, "placement")
+            template["Placement"] = {**(placements[-1] if placements else {}), "Platforms": platforms}
+    return encode(document)
+
+
+def _list_fields(document: dict[str, Any], name: str) -> list[dict[str, Any]]:
+    """Return the objects under a key. As in Go, its case does not matter."""
+    return [value for key, value in document.items() if key.lower() == name and isinstance(value, dict)]
+
+
+def _list_lost_platforms(task: TaskSpec, stored: Service | None) -> list[Platform]:
+    """A client that pins an image also sets its platforms. Without a lookup, `docker stack deploy` drops them."""
+    if stored is None or (task.placement is not None and task.placement.platforms):
+        return []
+    before, present = stored.spec.task_template.placement, images.image_of(stored.spec)
+    is_same_repository = repository(present) == repository(image_reference(task.container.image))
+    return before.platforms if before is not None and digest_in(present) and is_same_repository else []

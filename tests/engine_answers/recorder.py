@@ -98,10 +98,21 @@ def make_images(engine):
     load_again(engine, names["loaded"])
     base = pull_image(engine, f"{REGISTRY}/base:1")  # not recorded, because a migration skips an image with children
     engine.docker("commit", engine.docker("create", base, "true"), names["committed"])
-    for builder, way in enumerate(("built", "built with BuildKit"), 1):
-        context = pack_file("Dockerfile", f"FROM {base}\nCOPY Dockerfile /{builder}\n")
-        change(engine, f"/build?t={names[way]}&version={builder}", context)
+    build_image(engine, names["built"], base, builder=1)
+    build_image(engine, names["built with BuildKit"], base)
+    names |= {"built, then a base": "own-base:1", "loaded, then a base": f"{REGISTRY}/loaded-base:1"}
+    build_image(engine, names["built, then a base"], base)
+    import_image(engine, names["loaded, then a base"])
+    load_again(engine, names["loaded, then a base"])
+    for number, way in enumerate(("built, then a base", "loaded, then a base")):
+        build_image(engine, f"child:{number}", names[way])
     return names
+
+
+def build_image(engine, name, base, builder=2):
+    """Builder 2 is BuildKit."""
+    context = pack_file("Dockerfile", f"FROM {base}\nCOPY Dockerfile /\n# {name}\n")
+    change(engine, f"/build?t={name}&version={builder}", context)
 
 
 def record_image(engine, name):

@@ -71,6 +71,8 @@ def origin_of(info: ImageInfo, reference: str) -> ImageOrigin:
         return ImageOrigin.BUILT
     if info.identity is None:
         return ImageOrigin.UNKNOWN
+    if info.identity.build and is_bare(reference):  # BuildKit records a base image as pulled, even its own build
+        return ImageOrigin.BUILT
     sources = {one.repository for one in info.identity.pull or ()}
     return ImageOrigin.PULLED if _name_source(reference) in sources else ImageOrigin.BUILT
 

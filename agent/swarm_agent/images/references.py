@@ -26,6 +26,7 @@ class ImageIdentity(msgspec.Struct, frozen=True, rename="pascal"):
     if it would be empty, and in lists; see `with_identity`."""
 
     pull: list[PulledFrom] | None = None
+    build: list[object] | None = None  # BuildKit's records
 
 
 class ImageConfig(msgspec.Struct, frozen=True, rename="pascal"):

@@ -7,7 +7,7 @@ import pytest
 
 from swarm_agent.access.images import HostCopy, ImageVerdict, may_build_on, verdict
 from swarm_agent.images.inventory import Inventory, list_images
-from swarm_agent.images.origins import Failure, ImageOrigin, failure_of, origin_of, registry_digest
+from swarm_agent.images.origins import Failure, ImageOrigin, failure_of, is_bare, origin_of, registry_digest
 from swarm_agent.images.references import ImageInfo, find, with_identity
 from swarm_agent.model.image.image_copies import LOCAL, REGISTRY, key_of
 from swarm_agent.model.stack.access import Grant
@@ -17,12 +17,20 @@ from tests.memory_store import memory_store
 
 GRANT = Grant(role="deploy", stacks=["shop"])
 FROM_REGISTRY = ("pulled", "pulled by digest", "pulled from Docker Hub", "pulled official", "pushed")
+LIKE_PULLED = [
+    ("29.7-containerd", "loaded, then a base"),
+    ("29.7-containerd-from-28.5-containerd", "loaded, then a base"),
+    ("29.7-containerd-from-28.5-containerd", "built, then a base"),
+]
+"""BuildKit records its base image as pulled, and nothing tells these images from one that was pushed."""
 CASES = [(engine, way) for engine, recording in RECORDINGS.items() for way in recording["images"]]
 
 
 def expect_origin(engine, way):
     if "containerd" in engine.partition("-from-")[0] and RECORDINGS[engine]["api"] < "1.53":
         return ImageOrigin.UNKNOWN
+    if (engine, way) in LIKE_PULLED:
+        return ImageOrigin.PULLED
     return ImageOrigin.PULLED if way in FROM_REGISTRY else ImageOrigin.BUILT
 
 
@@ -40,7 +48,7 @@ async def test_the_origin_decides_about_keys_and_spare_copies(tmp_path, engine, 
         observed = await Inventory(api).read_all([key_of(name)], {})
     assert origin_of(info, name) is expected
     is_given = verdict(memory_store().view(), GRANT, name, [HostCopy(info, True, "")]) is ImageVerdict.YES
-    assert is_given == (expected is ImageOrigin.BUILT or way == "pulled official")
+    assert is_given == (expected is ImageOrigin.BUILT or is_bare(name))
     reported = {ImageOrigin.BUILT: LOCAL, ImageOrigin.PULLED: REGISTRY, ImageOrigin.UNKNOWN: ""}[expected]
     assert "@" in name or observed[key_of(name)].origin == reported
 

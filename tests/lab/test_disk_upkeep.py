@@ -19,7 +19,7 @@ from swarm_agent.images.inventory import list_images
 from swarm_agent.images.sharing import ImageSharing
 from swarm_agent.model.image.image_copies import ImageOrders, key_of, stamp_of
 from swarm_agent.model.image.images import BuildNote
-from swarm_agent.system.engine import EngineHttp
+from swarm_agent.system.engine import EngineHttp, EngineRefusal
 from swarm_agent.worker.engine_calls import Engine
 from swarm_agent.worker.log_limit import OPTIONS, LogLimit
 from tests.support.loopback_registry import run_registry
@@ -65,7 +65,11 @@ class Host:
         """The ids of the records, once the builder has released them."""
 
         async def released():
-            usage = await self.api.get(dict, "/system/df")
+            try:
+                usage = await self.api.get(dict, "/system/df")
+            except EngineRefusal as error:  # the containerd store fails on a snapshot that a trim has just removed
+                assert "snapshot" in str(error)
+                return False
             return not any(it["InUse"] for it in usage["BuildCache"] or ()) and usage
 
         return {it["ID"] for it in (await until(released, every=0.1))["BuildCache"] or ()}
@@ -352,5 +356,6 @@ async def test_logs_are_limited_unless_somebody_has_chosen(engine, flags, own, w
     async with Engine(str(engine.socket)) as api:
         await LogLimit(api, "probe").add_to(body := {"Image": IMAGE, "HostConfig": dict(own)})
         await api.create("task", body)
-    assert tuple(json.loads(engine.docker("inspect", "task"))[0]["HostConfig"]["LogConfig"].values()) == wanted
+    logs = json.loads(engine.docker("inspect", "task"))[0]["HostConfig"]["LogConfig"]
+    assert (logs["Type"], logs["Config"]) == wanted
     assert engine.docker("ps", "-a", "--format", "{{.Names}}") == "task"

@@ -46,6 +46,7 @@ from swarm_agent.network.report import MeshReport
 from swarm_agent.node.introspection import Introspection
 from swarm_agent.pki.row_signatures import new_key
 from swarm_agent.store.store import Store
+from tests.engine_answers.recordings import read_error
 from tests.memory_store import memory_store
 
 NODE_ID = "node00000000000000000000a"
@@ -396,7 +397,7 @@ class HttpEngine:
                     return item | {"Containers": {}}
             raise LookupError(f"network {path} not found")
         if re.fullmatch(r"/images/[^/]+:[^/]+/json", path):  # so the answer for /distribution/ counts
-            raise LookupError("no such image")
+            raise LookupError(read_error("20.10-classic", "inspect a missing image")[1]["message"])
         if path == "/version":
             return {"ApiVersion": "1.41", "Version": "20.10.24"}
         if path == "/info":

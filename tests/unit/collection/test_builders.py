@@ -53,10 +53,12 @@ def engines():
     def engine(store, role):
         if store == "containerd" and not choose_engine().has_both_stores:
             pytest.skip("this engine has no complete containerd image store")
-        if (store, role) not in started:
-            started[store, role] = new = private_engine.PrivateEngine(store)
+        if role in started and started[role].store != store:  # so at most three engines run
+            started.pop(role).close()
+        if role not in started:
+            started[role] = new = private_engine.PrivateEngine(store)
             new.start("--bridge=none")
-        return started[store, role]
+        return started[role]
 
     yield engine
     for engine in started.values():
@@ -382,8 +384,12 @@ async def test_the_cli_of_debian_12_uses_its_own_buildkit_where_needed(deploy, p
     (project / "app/Dockerfile").write_text("FROM localhost/tiny:1\nCOPY --chmod=750 line /\n")
     await deploy()
     assert manager.docker("run", "--rm", "shop-web", "stat", "-c%a", "/line") == "750"
-    (project / "app/Dockerfile").write_text("FROM localhost/tiny:1\nRUN <<EOT\nenv A=1\nEOT\n")
-    assert "unknown instruction: EOT" in await deploy(code=1)
+    (project / "app/Dockerfile").write_text("FROM localhost/tiny:1\nCOPY <<EOT /text\nenv A=1\nEOT\n")
+    if manager.choice.version == (20, 10):  # the engine's BuildKit reads the Dockerfile
+        assert "unknown instruction: EOT" in await deploy(code=1)
+    else:
+        await deploy()
+        assert manager.docker("run", "--rm", "shop-web", "cat", "/text") == "env A=1"
 
 
 async def test_buildx_sends_only_the_changed_files(deploy, project, monkeypatch):

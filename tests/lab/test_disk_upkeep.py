@@ -68,7 +68,8 @@ class Host:
             try:
                 usage = await self.api.get(dict, "/system/df")
             except EngineRefusal as error:  # the containerd store fails on a snapshot that a trim has just removed
-                assert "snapshot" in str(error)
+                if "snapshot" not in str(error):
+                    raise
                 return False
             return not any(it["InUse"] for it in usage["BuildCache"] or ()) and usage
 

@@ -48,7 +48,7 @@ _LOGIN = "x-registry-auth"
 MayUse = Callable[[str], Awaitable[bool]]
 
 
-class _Pin(NamedTuple):
+class _ChosenPin(NamedTuple):
     digest: str = ""
     warning: str = ""
 
@@ -94,19 +94,19 @@ async def _pin_request(context: LocalContext, may_use: MayUse | None) -> tuple[R
     return replace(request, body=_write_pin(request.body, pinned, task, stored)), pin.warning
 
 
-async def _choose_pin(context: LocalContext, task: TaskSpec, stored: Service | None) -> _Pin:
+async def _choose_pin(context: LocalContext, task: TaskSpec, stored: Service | None) -> _ChosenPin:
     """Raises EngineError and TimeoutError."""
     reference = image_reference(task.container.image)
     before = stored.spec.task_template if stored is not None else TaskSpec()
     replaces_tasks = (task.container, task.force_update) != (before.container, before.force_update)
     if not replaces_tasks or not _TAGGED.fullmatch(reference.partition("@")[0]):
-        return _Pin()
+        return _ChosenPin()
     if digest_in(reference):
         is_unchanged = stored is not None and reference == images.image_of(stored.spec)
-        return await _warn_of_new_build(context, reference) if is_unchanged else _Pin()
+        return await _warn_of_new_build(context, reference) if is_unchanged else _ChosenPin()
     is_pinned = bool(digest_in(before.container.image))
     if not is_pinned and not await _has_build(context, reference):
-        return _Pin()
+        return _ChosenPin()
     answer = await _resolve(context, reference, stored)
     if answer.status != 200:
         return _keep_pin(task, stored, message_of(answer.body))
@@ -115,7 +115,7 @@ async def _choose_pin(context: LocalContext, task: TaskSpec, stored: Service | N
     is_build = "StandIn" in resolved and not may_be_outdated
     if not (is_pinned and may_be_outdated):  # without a pin, the hosts would use such a copy without a warning too
         context.engine.stand_ins.forget(reference)
-    return _Pin(resolved.get("Descriptor", {}).get("digest", "")) if is_pinned or is_build else _Pin()
+    return _ChosenPin(resolved.get("Descriptor", {}).get("digest", "")) if is_pinned or is_build else _ChosenPin()
 
 
 async def _resolve(context: LocalContext, reference: str, stored: Service | None) -> Response:
@@ -130,13 +130,15 @@ async def _resolve(context: LocalContext, reference: str, stored: Service | None
         return await images.distribution(replace(context, request=request, term=reference), REGISTRY_TIMEOUT)
 
 
-def _keep_pin(task: TaskSpec, stored: Service | None, reason: str) -> _Pin:
+def _keep_pin(task: TaskSpec, stored: Service | None, reason: str) -> _ChosenPin:
     """Return the present digest, if the service already runs the tag that could not be resolved."""
     name, _, digest = (stored.spec.task_template.container.image if stored is not None else "").partition("@")
     if not digest or image_reference(name) != image_reference(task.container.image):
-        return _Pin()
+        return _ChosenPin()
     reason = " ".join(reason.split()).rstrip(".")
-    return _Pin(digest, f"cannot resolve image {name}: {reason}. The service keeps its present build {digest[:19]}.")
+    return _ChosenPin(
+        digest, f"cannot resolve image {name}: {reason}. The service keeps its present build {digest[:19]}."
+    )
 
 
 async def _has_build(context: LocalContext, reference: str) -> bool:
@@ -157,18 +159,18 @@ async def _has_build(context: LocalContext, reference: str) -> bool:
     return not any(isinstance(answer, ImageInfo) for answer in answers)
 
 
-async def _warn_of_new_build(context: LocalContext, pinned: str) -> _Pin:
+async def _warn_of_new_build(context: LocalContext, pinned: str) -> _ChosenPin:
     """Return a warning if the tag has moved. Swarm would run the new build, because it pins no local image."""
     name, _, digest = pinned.partition("@")
     record = locations.record_of(context.node.manager().store.view(), pinned)
     if record is not None and record.origin == REGISTRY:
-        return _Pin()
+        return _ChosenPin()
     async with asyncio.timeout(ASK_TIMEOUT):
         own = await images.find_own(context, name)
     if own is None or own.id == digest or images.way_of(context, own) or origin_of(own, name) is ImageOrigin.PULLED:
-        return _Pin()
+        return _ChosenPin()
     service = context.request.json(ServiceSpec).name
-    return _Pin(
+    return _ChosenPin(
         warning=f"the service keeps its build {digest[:19]}, although {name} names another build on this manager. "
         f"To run that one, use `swarm docker service update --image {name} {service}`."
     )

@@ -86,7 +86,7 @@ async def _pin_request(context: LocalContext, may_use: MayUse | None) -> tuple[R
     except (EngineError, TimeoutError) as error:
         log.warning("cannot look up image %s: %s", task.container.image, error)
         pin = _keep_pin(task, stored, str(error) or "the engine does not answer")
-    pinned = f"{task.container.image}@{pin.digest}"
+    pinned = f"{task.container.image.partition('@')[0]}@{pin.digest}"
     if not pin.digest:
         return request, pin.warning
     if may_use is not None and not await may_use(image_reference(pinned)):
@@ -103,7 +103,8 @@ async def _choose_pin(context: LocalContext, task: TaskSpec, stored: Service | N
         return _ChosenPin()
     if digest_in(reference):
         is_unchanged = stored is not None and reference == images.image_of(stored.spec)
-        return await _warn_of_new_build(context, reference) if is_unchanged else _ChosenPin()
+        is_forced = task.force_update != before.force_update and not context.request.has_all_fields
+        return await _notice_new_build(context, reference, is_forced=is_forced) if is_unchanged else _ChosenPin()
     is_pinned = bool(digest_in(before.container.image))
     if not is_pinned and not await _has_build(context, reference):
         return _ChosenPin()
@@ -159,8 +160,9 @@ async def _has_build(context: LocalContext, reference: str) -> bool:
     return not any(isinstance(answer, ImageInfo) for answer in answers)
 
 
-async def _warn_of_new_build(context: LocalContext, pinned: str) -> _ChosenPin:
-    """Return a warning if the tag has moved. Swarm would run the new build, because it pins no local image."""
+async def _notice_new_build(context: LocalContext, pinned: str, *, is_forced: bool) -> _ChosenPin:
+    """Swarm pins no local image, so its new tasks run a new build of the tag. Here `--force` of a Docker client does
+    that too. Any other change gets a warning, as does `swarm restart`, which names no API version."""
     name, _, digest = pinned.partition("@")
     record = locations.record_of(context.node.manager().store.view(), pinned)
     if record is not None and record.origin == REGISTRY:
@@ -169,6 +171,8 @@ async def _warn_of_new_build(context: LocalContext, pinned: str) -> _ChosenPin:
         own = await images.find_own(context, name)
     if own is None or own.id == digest or images.way_of(context, own) or origin_of(own, name) is ImageOrigin.PULLED:
         return _ChosenPin()
+    if is_forced:
+        return _ChosenPin(own.id)
     service = context.request.json(ServiceSpec).name
     return _ChosenPin(
         warning=f"the service keeps its build {digest[:19]}, although {name} names another build on this manager. "

@@ -48,9 +48,9 @@ async def create(door, image, headers=None, **task):
     return body["Warnings"]
 
 
-async def update(door, spec, query=""):
+async def update(door, spec, query="", prefix=""):
     version = (await door.call("GET", "/services/app"))[1]["Version"]["Index"]
-    status, body = await door.call("POST", f"/services/app/update?version={version}{query}", spec)
+    status, body = await door.call("POST", f"{prefix}/services/app/update?version={version}{query}", spec)
     assert status == 200, body
     return body["Warnings"]
 
@@ -154,7 +154,7 @@ async def test_a_pinned_service_is_told_that_a_copy_stands_in(door, engine):
     assert "outdated" in warning and await read_image(door) == f"{PRIVATE}@{OLD}"
 
 
-async def test_a_forced_update_tells_that_it_leaves_out_a_new_build(door, engine):
+async def test_a_restart_tells_that_it_leaves_out_a_new_build_and_the_force_of_the_cli_takes_it(door, engine):
     give_copy(engine, BARE, "built")
     await create(door, pinned := f"{BARE}@{ID}")
     assert await update(door, service(pinned, ForceUpdate=1)) is None
@@ -162,6 +162,8 @@ async def test_a_forced_update_tells_that_it_leaves_out_a_new_build(door, engine
     assert await update(door, service(pinned, ForceUpdate=1)) is None
     [warning] = await update(door, service(pinned, ForceUpdate=2))
     assert f"--image {BARE} app" in warning and await read_image(door) == pinned
+    assert await update(door, service(pinned, ForceUpdate=3), prefix="/v1.41") is None
+    assert await read_image(door) == f"{BARE}@{NEW}"
 
 
 @pytest.mark.parametrize(("architecture", "expected"), [("aarch64", BARE), ("x86_64", f"{BARE}@{ID}")])

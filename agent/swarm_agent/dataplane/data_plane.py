@@ -13,7 +13,9 @@ from __future__ import annotations
 
 import asyncio
 import base64
+import contextlib
 import logging
+import subprocess
 from collections.abc import Callable, Container, Mapping, Sequence
 from dataclasses import dataclass
 from functools import lru_cache, partial
@@ -39,14 +41,14 @@ from swarm_agent.model.network.rows import (
     decode_peer,
     encode_row,
 )
-from swarm_agent.model.objects import Network, Node
+from swarm_agent.model.objects import Fault, Network, Node
 from swarm_agent.model.report.encryption_stages import MAX_SILENT, EncryptionStage, HostEncryption
 from swarm_agent.model.routing.routes import is_router
 from swarm_agent.model.service.constraints import node_satisfies
 from swarm_agent.model.session import Assignments, DataPath, Welcome
 from swarm_agent.network.kernel import wireguard
 from swarm_agent.network.plan.names import DNS_PORT
-from swarm_agent.network.plan.tables import NetworkTables, own_peer_rows
+from swarm_agent.network.plan.tables import HeldPort, NetworkTables, own_peer_rows
 from swarm_agent.network.reconciler import NetworkReconciler, has_leftovers, key_file
 from swarm_agent.network.report import MeshReport
 from swarm_agent.network.rescue import keep_reachable
@@ -57,6 +59,7 @@ from swarm_agent.system.background import end
 from .consumers import Consumers, Subscription, Update
 from .container_names import ContainerNames
 from .own_addresses import held_ports, manager_addresses
+from .ssh_ports import SshPorts, find_clashes, hold_ssh_ports
 
 R = TypeVar("R", EndpointRow, PeerRow)
 
@@ -111,6 +114,7 @@ class DataPlane:
         self._peers = TrustedRows(PEERS, decode_peer)
         self._tables_file = settings.run_dir / "network.tables"
         self._guests = guests
+        self._ssh_ports = SshPorts()
         self._meta = b""
         self._signatures: dict[str, bytes] = {}  # by task
         self._published: dict[str, PeerRow] = {}
@@ -221,6 +225,8 @@ class DataPlane:
     async def _bring_up(self) -> tuple[GossipNode, NetworkReconciler]:
         """Start gossip and network, and retry until they start. A port in use or a missing address may be temporary,
         and no further Welcome may arrive."""
+        with contextlib.suppress(OSError, subprocess.SubprocessError):  # `check_ssh` tries again, and reports it
+            await asyncio.to_thread(self._ssh_ports.refresh)
         while True:
             gossip = GossipNode(
                 self._state.node_id,
@@ -253,12 +259,24 @@ class DataPlane:
             data_path_port=self._welcome.data_path_port,
             engine_socket=str(self._settings.engine_socket),
             balancer=self._settings.balancer,
-            held=held_ports(self._state, self._settings),
+            held=self._list_held_ports(),
             on_applied=self._applied,
             on_encryption=self._on_data_path,
             tables_file=self._tables_file,
             steady=self.steady,
         )
+
+    def _list_held_ports(self) -> tuple[HeldPort, ...]:
+        return held_ports(self._state, self._settings) + hold_ssh_ports(self._ssh_ports.found)
+
+    async def check_ssh(self) -> list[Fault]:
+        """Follow the ssh server to its present ports, and return those that a service publishes."""
+        if (parts := self.parts) is None:
+            return []
+        await asyncio.to_thread(self._ssh_ports.refresh)
+        parts.network.hold(self._list_held_ports())
+        tables, _plan = parts.network.last_round()
+        return find_clashes(self._ssh_ports.found, (row for _owner, row in tables.endpoints), self._state.advertise)
 
     async def stop(self, *, leave: bool) -> None:
         """Stop all parts. With `leave`, notify the cluster and remove the agent's network state from the kernel."""

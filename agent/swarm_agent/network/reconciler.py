@@ -214,6 +214,12 @@ class NetworkReconciler:
         self._wake.set()
         return self._generation
 
+    def hold(self, held: tuple[HeldPort, ...]) -> None:
+        """Set the ports that no published port may take."""
+        if held != self._facts.held:
+            self._facts = replace(self._facts, held=held)
+            self._wake.set()
+
     async def wait_applied(self, generation: int, timeout: float) -> bool:
         """Wait until the generation is applied; False when that takes longer than `timeout` seconds."""
         return await self._wait_until(lambda: self.applied_generation >= generation, timeout)

@@ -26,7 +26,7 @@ from swarm_agent.logs.host import HostLogs
 from swarm_agent.model.backup.backup_messages import BackupOrders
 from swarm_agent.model.backup.proof_messages import ProofOrders
 from swarm_agent.model.errors import NO_SWARM, Unavailable
-from swarm_agent.model.host.checks import LINK
+from swarm_agent.model.host.checks import LINK, SSH
 from swarm_agent.model.image.image_copies import ImageOrders
 from swarm_agent.model.objects import Task
 from swarm_agent.model.routing.answer_checks import AnswerCheckOrders
@@ -93,6 +93,7 @@ class Workload:
         }
         self.data_plane: DataPlane = DataPlane(state, settings, on_data_path=news.description_changed, guests=guests)
         self.checks.add(LINK, self.data_plane.paths.faults, confirm=1, clear=1)
+        self.checks.add(SSH, self.data_plane.check_ssh, every=standard.EVERY)
         self.worker: Worker = Worker(
             engine=engine,
             node_id=state.node_id,

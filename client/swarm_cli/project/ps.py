@@ -9,9 +9,9 @@ from swarm_cli.arguments import Commands, add_format, add_services, add_verb
 from swarm_cli.output import Output
 from swarm_cli.session import Session
 from swarm_client.api.answers import Json
-from swarm_client.deploy.traffic.public_ports import list_port_addresses
 from swarm_client.resources.ends import read_causes
 from swarm_client.resources.patch import read
+from swarm_client.resources.publications import list_port_addresses
 
 from .stack import Stack, age
 

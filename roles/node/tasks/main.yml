@@ -15,6 +15,8 @@
     advertise_addr: "{{ node_address }}"
     data_path_addr: "{{ ansible_facts['swarm_host']['data_path_address'] | default(omit, true) }}"
     join_token: "{{ node_token.manager }}"
+    published_ports: "{{ node_token.published_ports.manager }}"
+    allow: "{{ swarm_preflight_accept | select('match', 'port:') | list }}"
     remote_addrs: "{{ node_managers }}"
     reconnect: true
     listen_addr: "{{ swarm_cluster_settings.listen_addr | default(omit) }}"
@@ -31,6 +33,8 @@
     advertise_addr: "{{ node_address }}"
     data_path_addr: "{{ ansible_facts['swarm_host']['data_path_address'] | default(omit, true) }}"
     join_token: "{{ node_token.worker }}"
+    published_ports: "{{ node_token.published_ports.worker }}"
+    allow: "{{ swarm_preflight_accept | select('match', 'port:') | list }}"
     remote_addrs: "{{ node_managers }}"
     reconnect: true
     listen_addr: "{{ swarm_cluster_settings.listen_addr | default(omit) }}"

@@ -236,6 +236,7 @@ swarm_variables:
     description: >-
       Preflight checks whose findings are ignored, such as C([memory, clock]).
       C(paths) and C(nat) let hosts join in spite of lost probes.
+      C(port:8080) lets a host join although a published port takes the clients of its program there.
     type: list
     elements: str
     default: []

@@ -16,7 +16,7 @@ from swarm_agent.model.objects import Fault, Node
 from swarm_client.rules.words import to_one_line
 
 ENGINE, STORAGE, FIREWALL, PROGRESS = "engine", "storage", "firewall", "progress"
-MEMORY = "memory"
+MEMORY, SSH = "memory", "ssh"
 LINK, DATA_PORT, LARGE_PACKETS = "link", "port", "mtu"  # of the paths between hosts
 PYTHON = "python"  # its fault also counts on a lost host, whose silence it explains
 SHUTDOWN = "shutdown"  # no test finds it; the agent reports it before it stops the tasks
@@ -85,6 +85,11 @@ MEANINGS = {
         "{host} is short of memory",
         "the kernel kills processes when memory runs out. Find the largest tasks with `swarm ui`, and give them a "
         "mem_limit and a mem_reservation, or add memory",
+        severity="warning",
+    ),
+    SSH: Meaning(
+        "port {subject} of the ssh server on {host} is also a published port",
+        "publish another port, or move the ssh server of {host} to another port or address",
         severity="warning",
     ),
     PROGRESS: Meaning(

@@ -26,16 +26,17 @@ def add_exemptions(state: KernelState, facts: HostFacts, ports: Sequence[Fronten
     dns = [HeldPort(protocol, 53, network.gateway) for network in networks for protocol in ("udp", "tcp")]
     own = _wanted(facts.held, ports)
     rules = [f"-i {network.bridge} -j RETURN" for network in networks if network.internal]
-    for protocol, number, address in (*_wanted(dns, ports), *own):
-        rules.append(f"-d {address}/32 -p {protocol} -m {protocol} --dport {number} -j RETURN")
+    for protocol, number, address, _holder in (*_wanted(dns, ports), *own):
+        destination = f"-d {address}/32 " if address else ""
+        rules.append(f"{destination}-p {protocol} -m {protocol} --dport {number} -j RETURN")
     routed = [port.number for port in ports if router and port.protocol == "tcp" and port.number in ROUTER_PORTS]
     rules += [f"-p tcp -m tcp --dport {number} -j RETURN" for number in dict.fromkeys(routed)]
     for key in _CHAINS:
         if rules and state.chains.get(key):
             state.chains[key] = (*rules, *state.chains[key])
     state.problems += [
-        f"published port {number}/{protocol} on {address}: the agent listens there; publish another port"
-        for protocol, number, address in own
+        f"published port {number}/{protocol} on {address or 'this host'}: {holder} listens there; publish another port"
+        for protocol, number, address, holder in own
     ]
 
 
@@ -51,4 +52,6 @@ def _takes(port: FrontendPort, held: HeldPort) -> bool:
         return False
     if not port.addresses:
         return True
+    if not held.address:  # the holder keeps the other addresses
+        return False
     return any(ipaddress.IPv4Address(held.address) in ipaddress.IPv4Network(subnet) for subnet in port.addresses)

@@ -34,7 +34,7 @@ def plan_proxies(tables: NetworkTables, facts: HostFacts) -> tuple[frozenset[Pro
     chosen: set[ProxiedPort] = set()
     problems = []
     for service, ports in sorted(_group_ports(tables).items(), key=lambda item: (len(item[1]), item[0])):
-        problems += [f"published port {port} over IPv6: the agent uses that port" for port in sorted(ports & held)]
+        problems += [f"published port {port} over IPv6: the host uses that port" for port in sorted(ports & held)]
         wanted, room = sorted(ports - held - routed - chosen), MAX_PORTS - len(chosen)
         chosen.update(wanted[:room])
         if beyond := wanted[room:]:

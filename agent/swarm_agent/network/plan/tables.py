@@ -61,11 +61,12 @@ class Ipv6Limitations:
 
 
 class HeldPort(NamedTuple):
-    """A port on which the agent must stay reachable at this IPv4 address."""
+    """A port on which `holder` must stay reachable at this IPv4 address, or at all addresses if that is ""."""
 
     protocol: str
     number: int
     address: str
+    holder: str = "the agent"
 
 
 @dataclass(frozen=True, slots=True)

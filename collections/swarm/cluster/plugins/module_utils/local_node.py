@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from functools import partial
 
+from ansible_collections.swarm.cluster.plugins.module_utils import joining_ports
 from ansible_collections.swarm.cluster.plugins.module_utils.declare import Declaration
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import (
     ApiError,
@@ -30,6 +31,7 @@ MEMBERSHIP_SPEC = {
     "data_path_addr": {"type": "str"},
     "remote_addrs": {"type": "list", "elements": "str"},
     "cluster_id": {"type": "str"},
+    "allow": {"type": "list", "elements": "str", "default": []},
 }
 
 
@@ -99,11 +101,14 @@ class LocalNode(Declaration):
         """Record a membership change."""
         self.note(action, {"membership": before}, {"membership": after})
 
-    def join(self, token):
-        """Join a cluster unless the host is already a member. Tries the managers in turn."""
+    def join(self, token, published_ports=None):
+        """Join a cluster unless the host is already a member. Tries the managers in turn.
+
+        `published_ports` is from swarm_join_token_info, for the token's role."""
         remotes = self.params["remote_addrs"] or []
         swarm = self.swarm()
         if is_clone(swarm) and remotes and token:
+            self._check_ports(published_ports, is_copy=True)
             self._drop_copied_identity()
         elif is_expired(swarm) and remotes and token:
             self._replace_certificate(remotes, token)
@@ -117,6 +122,8 @@ class LocalNode(Declaration):
                 self._reconnect(remotes)
                 self._wait_for_managers(remotes)
             return
+        else:
+            self._check_ports(published_ports)
         self.membership(f"joined the cluster at {', '.join(remotes) or 'its manager'}", "active")
         if self.check:
             return
@@ -137,6 +144,13 @@ class LocalNode(Declaration):
             self.wait_for("active")
             return
         raise ClientError("no manager accepted this host. " + "; ".join(failures))
+
+    def _check_ports(self, published_ports: str | None, is_copy: bool = False) -> None:
+        """Raise ClientError if a published port would take a port of this host. A copy of a member keeps what its
+        original has accepted, so only the port of this login counts there."""
+        if published_ports:
+            address = (self.params["advertise_addr"] or "").partition(":")[0]
+            joining_ports.check_host(published_ports, address, self.params["allow"], only_login=is_copy)
 
     def _drop_copied_identity(self):
         """Make a clone forget its cluster. That is local, so the original's node is not affected."""

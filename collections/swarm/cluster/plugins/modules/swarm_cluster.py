@@ -66,6 +66,20 @@ options:
     description:
       - Token used to join the cluster. Required if O(state=joined).
     type: str
+  published_ports:
+    description:
+      - With O(state=joined), the entry for the token's role in C(published_ports) of
+        M(swarm.cluster.swarm_join_token_info). The host then does not join while it uses one of these ports.
+    type: str
+    version_added: 0.10.0
+  allow:
+    description:
+      - With O(state=joined), the ports whose clients a published port may take from a program of this host, such as
+        V(port:8080) or V(port:53/udp). The port of the present ssh login cannot be allowed.
+    type: list
+    elements: str
+    default: []
+    version_added: 0.10.0
   reconnect:
     description:
       - With O(state=joined), also give O(remote_addrs) to an active member that knows none of them, and wait until it
@@ -340,6 +354,7 @@ EXAMPLES = r"""
   swarm.cluster.swarm_cluster:
     state: joined
     join_token: "{{ token.worker }}"
+    published_ports: "{{ token.published_ports.worker }}"
     remote_addrs: "{{ token.remote_addrs }}"
 
 - name: Rotate the root certificate
@@ -480,7 +495,7 @@ class Cluster(LocalNode):
 
     def joined(self):
         """Join a cluster."""
-        self.join(self.params["join_token"])
+        self.join(self.params["join_token"], self.params["published_ports"])
 
     def left(self):
         """Leave the cluster."""
@@ -634,6 +649,7 @@ def main():
             "subnet_size": {"type": "int"},
             "availability": {"type": "str", "choices": ["active", "pause", "drain"]},
             "join_token": {"type": "str", "no_log": True},
+            "published_ports": {"type": "str"},
             "reconnect": {"type": "bool", "default": False},
             "force": {"type": "bool", "default": False},
             "signing_ca_cert": {"type": "str"},

@@ -50,8 +50,14 @@ remote_addrs:
   elements: str
   returned: always
   sample: ["10.77.0.11:2377"]
+published_ports:
+  description: The ports that services would open on a new C(worker) or C(manager), encoded for the modules that join.
+  type: dict
+  returned: always
+  version_added: 0.10.0
 """
 
+from ansible_collections.swarm.cluster.plugins.module_utils import joining_ports
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC, Client
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import (
     ApiError,
@@ -61,15 +67,24 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.err
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.cluster import read_membership
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_module import SwarmModule
 
+ROLES = ("worker", "manager")
+
 
 def gather(client):
-    """Tokens and managers' addresses."""
+    """Tokens, managers' addresses and published ports."""
     info = read_membership(client)
     tokens = client.get("/swarm")["JoinTokens"]
     managers = [node for node in client.get("/nodes") if node.get("ManagerStatus")]
     managers.sort(key=lambda node: node["ID"] != info.get("NodeID"))
     addresses = [node["ManagerStatus"]["Addr"] for node in managers if node["ManagerStatus"].get("Addr")]
-    return {"worker": tokens["Worker"], "manager": tokens["Manager"], "remote_addrs": addresses}
+    services = client.get("/services")
+    ports = {role: joining_ports.encode_ports(services, role) for role in ROLES}
+    return {
+        "worker": tokens["Worker"],
+        "manager": tokens["Manager"],
+        "remote_addrs": addresses,
+        "published_ports": ports,
+    }
 
 
 def main():
@@ -78,9 +93,9 @@ def main():
     try:
         result = gather(client)
     except (Unreachable, ApiError) as error:
-        if not module.check_mode:
+        if not module.check_mode or (isinstance(error, ApiError) and error.transient):  # a cluster without a leader
             module.fail_json(msg=str(error))
-        result = {"worker": "", "manager": "", "remote_addrs": []}
+        result = {"worker": "", "manager": "", "remote_addrs": [], "published_ports": dict.fromkeys(ROLES, "")}
     except ClientError as error:
         module.fail_json(msg=str(error))
     module.exit_json(changed=False, **result)

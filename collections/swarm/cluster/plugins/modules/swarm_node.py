@@ -75,8 +75,16 @@ options:
   tokens:
     description:
       - Result of M(swarm.cluster.swarm_join_token_info) on a manager, with C(worker), C(manager) and C(remote_addrs).
-        Used if O(state=joined).
+        Used if O(state=joined). The host does not join while it uses one of the C(published_ports) there.
     type: dict
+  allow:
+    description:
+      - With O(state=joined), the ports whose clients a published port may take from a program of this host, such as
+        V(port:8080) or V(port:53/udp). The port of the present ssh login cannot be allowed.
+    type: list
+    elements: str
+    default: []
+    version_added: 0.10.0
   remote_addrs:
     description:
       - Manager addresses in the form V(HOST:PORT). They override those in O(tokens). Used if O(state=joined).
@@ -293,7 +301,8 @@ class NodeState(LocalNode):
         tokens = self.params["tokens"] or {}
         if self.params["remote_addrs"] is None:
             self.params["remote_addrs"] = tokens.get("remote_addrs")
-        self.join(tokens.get(self.params["role"] or "worker"))
+        role = self.params["role"] or "worker"
+        self.join(tokens.get(role), (tokens.get("published_ports") or {}).get(role))
 
     def left(self):
         """Leave the cluster. A manager is demoted first."""

@@ -13,6 +13,7 @@ from ..api.reading import Access
 from ..resources import history, networks, patch, volumes
 from ..resources.image_copies import list_image_hosts
 from ..resources.patch import labels_of, read, write
+from ..resources.publications import list_publications
 from ..resources.registry_logins import ANONYMOUS_RETRY_LEVEL, LOGIN_LABEL
 from ..resources.service import IMAGE, PLATFORMS, Services
 from ..resources.service_values import image_name
@@ -20,7 +21,7 @@ from ..resources.stack import KINDS, NAMESPACE
 from ..resources.survey import HostSurvey, survey_hosts
 from ..rules.subnets import DEFAULT_POOL
 from .changes import CreateNetwork, Plan
-from .checks.hosts_in_use import expand_slots, list_publications, list_written_volumes
+from .checks.hosts_in_use import expand_slots, list_written_volumes
 from .checks.ownership import is_declared
 from .data import folder_reading
 from .data.backup_plans import BEFORE

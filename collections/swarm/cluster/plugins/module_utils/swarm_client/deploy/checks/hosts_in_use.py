@@ -5,21 +5,19 @@ Only what the stack does not have yet needs consent, so a long-standing neighbou
 
 from __future__ import annotations
 
-import ipaddress
 import posixpath
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from ...api.answers import Json
-from ...resources.constraints import meets_constraints
-from ...resources.patch import labels_of, read
+from ...resources.patch import read
+from ...resources.publications import Publication, list_publications
 from ...resources.stack_successors import is_system_path
-from ...resources.survey import Container, HostSurvey, Port
+from ...resources.survey import Container, HostSurvey
 from ...rules.findings import Finding, Kind, Severity
 from ...rules.writers import advise_stopping
 from ..changes import CreateNetwork, Plan
 from ..state import SLOT, State, list_mounts
-from ..traffic.public_ports import list_port_addresses
 
 SURVEY_LEVEL = 7
 PORT = Kind("port", Severity.CONSENT, "the port", "A container or a program of a host serves a newly published port.")
@@ -37,44 +35,6 @@ UNSEEN = Kind(
     "the host",
     "A host that is up does not say whether Compose has a new stack's data.",
 )
-
-
-@dataclass(frozen=True)
-class Publication:
-    """A port of a service, and where it is open."""
-
-    number: int
-    protocol: str
-    is_host_mode: bool
-    subnets: tuple[str, ...]  # empty for all addresses
-    constraints: tuple[str, ...]
-
-    def covers(self, node: Json, port: Port) -> bool:
-        """Return whether it gets traffic that is meant for this port of a node."""
-        if (self.number, self.protocol) != (port.number, port.protocol):
-            return False
-        overlaps = not (self.subnets and port.address) or any(_has_address(it, port.address) for it in self.subnets)
-        return overlaps and meets_constraints(node, self.constraints)
-
-
-def _has_address(subnet: str, address: str) -> bool:
-    try:
-        return ipaddress.ip_address(address) in ipaddress.ip_network(subnet.strip(), strict=False)
-    except ValueError:  # the cluster refuses it
-        return False
-
-
-def list_publications(specs: Iterable[Json]) -> set[Publication]:
-    """Return the ports whose numbers these services choose."""
-    found = set()
-    for spec in specs:
-        on_nodes = tuple(filter(None, labels_of(spec).get("swarm.publish.nodes", "").split(",")))
-        with_tasks = tuple(read(spec, "TaskTemplate.Placement.Constraints") or ())
-        for port in (it for it in read(spec, "EndpointSpec.Ports") or () if it.get("PublishedPort")):
-            is_host_mode, subnets = port.get("PublishMode") == "host", tuple(list_port_addresses(spec, port))
-            constraints, protocol = with_tasks if is_host_mode else on_nodes, port.get("Protocol") or "tcp"
-            found.add(Publication(port["PublishedPort"], protocol, is_host_mode, subnets, constraints))
-    return found
 
 
 def expand_slots(sources: Iterable[str], replicas: int | None) -> set[str]:

@@ -7,13 +7,13 @@ from collections.abc import Iterator, Sequence
 
 from ...api.answers import Json
 from ...resources.patch import read
+from ...resources.publications import list_publications
 from ...resources.survey import HostSurvey
 from ...rules.findings import Finding, Kind, Severity
 from ...rules.folders import clean_path, is_inside
 from ...rules.markers import MARKERS
 from ...rules.words import format_count, format_size, join_names
 from ..changes import CreateNetwork, Plan
-from ..checks.hosts_in_use import list_publications
 from ..data.kept_folders import FOLDER
 from ..data.merges import format_paths
 from ..data.project_folders import MOST_NAMED, PATH, read_mount_labels

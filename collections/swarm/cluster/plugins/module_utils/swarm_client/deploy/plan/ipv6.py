@@ -10,12 +10,12 @@ from collections.abc import Iterator
 
 from ...api.answers import Json
 from ...resources.patch import labels_of, read
+from ...resources.publications import list_port_addresses
 from ...rules.ipv6_ports import LABEL, LEVEL, MAX_PORTS, PROTOCOLS, YES, format_port
 from ...rules.words import join_names
 from ..changes import Plan
 from ..desired import Desired
 from ..state import State
-from ..traffic.public_ports import list_port_addresses
 
 
 def choose_ipv6_label(short: str, spec: Json, desired: Desired, state: State) -> dict[str, str]:

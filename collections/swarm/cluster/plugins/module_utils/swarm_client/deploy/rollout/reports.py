@@ -9,8 +9,8 @@ from ...api.client import Client
 from ...api.errors import ClientError
 from ...resources.ends import read_causes
 from ...resources.patch import read
+from ...resources.publications import list_port_addresses
 from ..progress import is_rolled_back, is_setting_up
-from ..traffic.public_ports import list_port_addresses
 
 LOG_LINES = 20
 

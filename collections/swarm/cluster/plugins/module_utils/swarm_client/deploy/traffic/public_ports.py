@@ -12,6 +12,7 @@ from dataclasses import dataclass
 
 from ...api.answers import Json
 from ...resources.patch import labels_of, read
+from ...resources.publications import list_port_addresses
 from ...rules.findings import Finding, Severity
 from ...rules.programs import BY_PORT
 from ..changes import Plan
@@ -41,16 +42,6 @@ class PublicPort:
         """Return the server that usually has this port, or ""."""
         program = BY_PORT.get(self.target) or BY_PORT.get(self.published)
         return program.title if program and self.protocol == "tcp" else ""
-
-
-def list_port_addresses(service: Json, port: Json) -> list[str]:
-    """Return the addresses to which a service's labels limit one of its declared ports.
-
-    It is empty for all addresses."""
-    labels = labels_of(service)
-    ending = f":{port.get('PublishedPort') or ''}:{port.get('TargetPort')}/{port.get('Protocol') or 'tcp'}"
-    own = [it.removesuffix(ending) for it in labels.get("swarm.publish.ports", "").split(",") if it.endswith(ending)]
-    return own or list(filter(None, labels.get("swarm.publish.addresses", "").split(",")))
 
 
 def list_public_ports(spec: Json | None) -> set[PublicPort]:

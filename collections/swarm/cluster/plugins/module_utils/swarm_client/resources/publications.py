@@ -1,0 +1,76 @@
+"""The ports that services publish, and whose traffic they get on a host. No I/O."""
+
+from __future__ import annotations
+
+import ipaddress
+from collections.abc import Iterable
+from dataclasses import dataclass
+
+from ..api.answers import Json
+from .constraints import meets_constraints
+from .patch import labels_of, read
+from .survey import Port
+
+
+@dataclass(frozen=True)
+class Publication:
+    """A port of a service, and where it is open."""
+
+    number: int
+    protocol: str
+    is_host_mode: bool
+    subnets: tuple[str, ...]  # empty for all addresses
+    constraints: tuple[str, ...]
+
+    def covers(self, node: Json, port: Port) -> bool:
+        """Return whether it gets traffic that is meant for this port of a node."""
+        if (self.number, self.protocol) != (port.number, port.protocol):
+            return False
+        overlaps = not (self.subnets and port.address) or any(_has_address(it, port.address) for it in self.subnets)
+        return overlaps and meets_constraints(node, self.constraints)
+
+
+def _has_address(subnet: str, address: str) -> bool:
+    try:
+        return ipaddress.ip_address(address) in ipaddress.ip_network(subnet.strip(), strict=False)
+    except ValueError:  # the cluster refuses it
+        return False
+
+
+def list_port_addresses(service: Json, port: Json) -> list[str]:
+    """Return the addresses to which a service's labels limit one of its declared ports.
+
+    It is empty for all addresses."""
+    labels = labels_of(service)
+    ending = f":{port.get('PublishedPort') or ''}:{port.get('TargetPort')}/{port.get('Protocol') or 'tcp'}"
+    own = [it.removesuffix(ending) for it in labels.get("swarm.publish.ports", "").split(",") if it.endswith(ending)]
+    return own or list(filter(None, labels.get("swarm.publish.addresses", "").split(",")))
+
+
+def list_publications(specs: Iterable[Json]) -> set[Publication]:
+    """Return the ports whose numbers these services choose."""
+    return {
+        _describe_port(spec, port, port["PublishedPort"])
+        for spec in specs
+        for port in read(spec, "EndpointSpec.Ports") or ()
+        if port.get("PublishedPort")
+    }
+
+
+def list_ingress_ports(service: Json) -> list[Publication]:
+    """Return the ports that a stored service opens on hosts without its tasks, also those that the cluster chose."""
+    declared, assigned = read(service, "Spec.EndpointSpec.Ports") or [], read(service, "Endpoint.Ports") or []
+    found = []
+    for index, port in enumerate(declared):
+        number = port.get("PublishedPort") or (assigned[index].get("PublishedPort") if index < len(assigned) else 0)
+        if number and port.get("PublishMode") != "host":
+            found.append(_describe_port(service["Spec"], port, number))
+    return found
+
+
+def _describe_port(spec: Json, port: Json, number: int) -> Publication:
+    on_nodes = tuple(filter(None, labels_of(spec).get("swarm.publish.nodes", "").split(",")))
+    with_tasks = tuple(read(spec, "TaskTemplate.Placement.Constraints") or ())
+    is_host_mode, subnets = port.get("PublishMode") == "host", tuple(list_port_addresses(spec, port))
+    constraints, protocol = with_tasks if is_host_mode else on_nodes, port.get("Protocol") or "tcp"
+    return Publication(number, protocol, is_host_mode, subnets, constraints)

@@ -32,7 +32,7 @@ def greeting(host, port):
 def test_a_host_keeps_its_ssh_in_every_order_of_steps(lab, tmp_path):
     manager, new = lab.host("host1"), lab.host("host2")
     manager.docker("swarm", "init", "--advertise-addr", manager.address, "--dispatcher-heartbeat", "2m")
-    serve = ("nc", "-lk", "-p", "22", "-e", "echo", "git")
+    serve = ("nc", "-ll", "-p", "22", "-e", "echo", "git")
     manager.docker("service", "create", "-d", "--name", "git", "-p", "2222:22", "-p", "2223:22", "alpine", *serve)
     move_sshd(new, 2222)
     eventually(lambda: greeting(manager, 2222) == "git" and greeting(new, 2222) == "SSH")

@@ -15,7 +15,7 @@ from swarm_agent.manager.predicates import node_is_lost
 from swarm_agent.manager.volumes.orders import orders_for
 from swarm_agent.manager.volumes.records import by_name, hostname, report_of
 from swarm_agent.manager.volumes.set_aside import judge_copy
-from swarm_agent.model import times
+from swarm_agent.model import levels, times
 from swarm_agent.model.errors import BadRequest, ClusterError, Conflict, NotFound, Unavailable
 from swarm_agent.model.host.disk_api import CopyStanding, HostDisks, JudgedCopy, UsageItem, UsageKind
 from swarm_agent.model.objects import Node, Service
@@ -155,6 +155,7 @@ async def _ask_host(context: LocalContext, node: Node, kind: type[T], method: st
     if node_is_lost(node):
         raise Unavailable(f"{name} is down")
     async with EngineHttp(name, partial(context.node.connect_engine, node.id, agent=True)) as agent:
-        with suppress_refusal(404):
+        unknown_call = (404,) if levels.of_node(node) < levels.V0_8 else ()
+        with suppress_refusal(*unknown_call):
             return decoded(kind, await agent.ask(method, f"/swarm-agent/v1/{call}", timeout=seconds) or b"null")
     raise Conflict(f"{name} runs a release before 0.8", remedy="see `swarm upgrade`")

@@ -28,7 +28,7 @@ from swarm_agent.manager.control import lookup
 from swarm_agent.manager.control.normalize import normalize_task
 from swarm_agent.manager.images import locations
 from swarm_agent.model.base import encode, read_json
-from swarm_agent.model.errors import ClusterError, message_of
+from swarm_agent.model.errors import ClusterError, SilentEngine, message_of
 from swarm_agent.model.image.image_copies import REGISTRY
 from swarm_agent.model.objects import Node, Service
 from swarm_agent.model.specs import Platform, ServiceSpec, TaskSpec
@@ -61,6 +61,8 @@ async def declare(
     The response repeats the warning that GET /distribution gave about the image."""
     try:
         request, warning = await _pin_request(context, may_use)
+    except SilentEngine:
+        raise
     except ClusterError:  # an invalid request or a missing service; the leader words the error
         request, warning = context.request, ""
     response = await ask_cluster(replace(context, request=request))

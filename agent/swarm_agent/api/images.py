@@ -33,7 +33,7 @@ from swarm_agent.images.upkeep import ImageUpkeep
 from swarm_agent.manager.control.lookup import find_node
 from swarm_agent.manager.images import locations
 from swarm_agent.model.base import Object, always
-from swarm_agent.model.errors import NO_SWARM, BadRequest, NotFound, Unavailable, message_of
+from swarm_agent.model.errors import NO_SWARM, BadRequest, NotFound, SilentEngine, Unavailable, message_of
 from swarm_agent.model.image.image_copies import ImageRecord
 from swarm_agent.model.image.images import BuildNote
 from swarm_agent.model.objects import Node, Service
@@ -92,8 +92,10 @@ async def distribution(context: LocalContext, seconds: float = REGISTRY_TIMEOUT)
     own = await find_own(context, reference)
     if context.request.flag("local"):
         copy = own or await find_on_managers(context, reference)
-        if not isinstance(copy, ImageInfo):
-            raise NotFound(copy or "no manager has an image of this name")
+        if isinstance(copy, str):
+            raise SilentEngine(f"cannot tell whether a manager has image {reference} ({copy})", remedy="try again")
+        if copy is None:
+            raise NotFound("no manager has an image of this name")
         return _stand_in(context, reference, copy, None)
     is_local = own is not None and is_bare(reference) and origin_of(own, reference) is ImageOrigin.BUILT
     answer = await ask_registry(context, LOCAL_TIMEOUT if is_local else seconds)

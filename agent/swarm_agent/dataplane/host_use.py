@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from collections.abc import Sequence
 from typing import Any
 
 from swarm_agent.model.report.host_use import MEMBER, NETWORK, HostUse, bounded, valid
@@ -16,22 +17,25 @@ log = logging.getLogger(__name__)
 ENGINE_TIMEOUT = 2.0  # seconds
 
 
-async def host_uses(engine: EngineHttp, *own: str) -> list[HostUse]:
-    """What this host uses, as far as kernel and engine answer. `own`: its advertise and data path addresses."""
+async def host_uses(engine: EngineHttp, *own: str, before: Sequence[HostUse] = ()) -> list[HostUse]:
+    """What this host uses, as far as kernel and engine answer. `own`: its advertise and data path addresses.
+
+    An engine that does not answer keeps the networks that it had `before`."""
     found = [HostUse(MEMBER, address) for address in own]
     try:
         found += await asyncio.to_thread(host_use.read)
     except OSError as error:
         log.warning("cannot read this host's addresses and routes: %s", error)
-    return bounded(valid([*found, *await _engine_networks(engine)]))
+    try:
+        found += await _engine_networks(engine)
+    except EngineError:
+        found += [use for use in before if use.kind == NETWORK]
+    return bounded(valid(found))
 
 
 async def _engine_networks(engine: EngineHttp) -> list[HostUse]:
     """The engine's own networks. Some have no route on the host, but the engine refuses a subnet that overlaps them."""
-    try:
-        networks = await engine.get(list[dict[str, Any]], "/networks", timeout=ENGINE_TIMEOUT)
-    except EngineError:
-        return []
+    networks = await engine.get(list[dict[str, Any]], "/networks", timeout=ENGINE_TIMEOUT)
     return [
         HostUse(NETWORK, config.get("Subnet") or "", network.get("Name") or "")
         for network in networks

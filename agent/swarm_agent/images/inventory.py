@@ -6,6 +6,7 @@ only the images that a change concerns are read.
 
 from __future__ import annotations
 
+import asyncio
 import json
 from collections.abc import Collection, Mapping
 
@@ -13,7 +14,7 @@ from msgspec.structs import replace
 
 from swarm_agent.model.image.image_copies import LOCAL, REGISTRY, ObservedImage, key_of
 from swarm_agent.model.times import SECOND, parse_rfc3339
-from swarm_agent.system.engine import EngineHttp
+from swarm_agent.system.engine import EngineHttp, suppress_refusal
 
 from .arrivals import BUILT, PULLED, RECEIVED, Arrival
 from .origins import ImageOrigin, origin_of
@@ -25,6 +26,14 @@ async def list_images(engine: EngineHttp, repository: str = "") -> dict[str, Ima
 
     With `repository`, only the images that have a name in it. They may lack their other names."""
     query = {"filters": json.dumps({"reference": [repository]})} if repository else {"all": "1"}
+    for _ in range(2):
+        with suppress_refusal(404):  # the containerd store's list can fail while an image is removed
+            return await _list_once(engine, query)
+        await asyncio.sleep(0.5)
+    return await _list_once(engine, query)
+
+
+async def _list_once(engine: EngineHttp, query: dict[str, str]) -> dict[str, ImageInfo]:
     return {info.id: _keep_names(info) for info in await engine.get(list[ImageInfo], "/images/json", query)}
 
 

@@ -178,6 +178,12 @@ class Unavailable(ClusterError):
     status = 503
 
 
+class SilentEngine(Unavailable):
+    """The answer depends on an engine that has given none. Clients try again."""
+
+    kind = "silent-engine"
+
+
 NOT_IN_SWARM = (
     'This node is not a swarm manager. Use "docker swarm init" or "docker swarm join" to connect this node to swarm '
     "and try again."

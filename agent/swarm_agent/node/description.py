@@ -62,7 +62,7 @@ class Describer:
         worker, state = self._workload.worker, self._node.state
         lacking = await asyncio.to_thread(wireguard.available)
         uses, of_engine = await asyncio.gather(
-            host_uses(worker.engine, state.advertise, state.data_path), worker.describe(patience)
+            host_uses(worker.engine, state.advertise, state.data_path, before=self.host_uses), worker.describe(patience)
         )
         if reason := await asyncio.to_thread(self._tend_host):
             engine = replace(of_engine.engine, labels={**of_engine.engine.labels, reboots.NEEDED: reason})

@@ -151,7 +151,9 @@ class Runner(TrackedTask):
     async def _written(self) -> list[str]:
         try:
             return await self.host.contents.written(self.task, self.task.service_labels)
-        except (EngineRefusal, VolumeError, OSError):  # somebody has removed the copy, or a volume has taken it over
+        except EngineRefusal as refusal:
+            return [] if refusal.status == 404 else list(self.status.written)  # an engine's failure removes no file
+        except (VolumeError, OSError):  # somebody has removed the copy, or a volume has taken it over
             return []
 
     async def notice_writes(self) -> None:

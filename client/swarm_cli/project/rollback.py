@@ -31,6 +31,7 @@ from swarm_client.deploy.state import list_folder_images
 from swarm_client.project.inputs import identify_checkout
 from swarm_client.project.plan_text import format_addresses, format_plan
 from swarm_client.resources import history, patch
+from swarm_client.resources.image_copies import describe_absence
 from swarm_client.resources.origins import Origin
 from swarm_client.resources.patch import labels_of, read
 from swarm_client.resources.routes import HOST_LABEL
@@ -140,7 +141,8 @@ def _missing_images(services: Services, plan: Plan) -> Iterator[Finding]:
     needed = {image for it in plan.services.values() for image in images(it.spec) - images(read(it.current, "Spec"))}
     for image in (it for it in sorted(needed) if not is_available(services.client_for(it), it)):
         remedy = "Log in to its registry, or deploy that commit again."
-        yield Finding(NO_IMAGE, image, f"no host has {image}, and it cannot be pulled", remedy)
+        absence = describe_absence(services.client_for(image), image)
+        yield Finding(NO_IMAGE, image, f"{absence}, and it cannot be pulled", remedy)
 
 
 def _list_needing_logins(plan: Plan) -> list[DeclareService]:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import time
 from collections.abc import Iterable, Iterator, Sequence
 from datetime import datetime
@@ -11,7 +10,7 @@ from functools import cached_property
 from swarm_cli.session import Session
 from swarm_client.api import caller
 from swarm_client.api.answers import Json
-from swarm_client.api.errors import ApiError, ClientError
+from swarm_client.api.errors import ApiError, ClientError, Kind
 from swarm_client.deploy.data.anonymous_volumes import list_anonymous_folders
 from swarm_client.deploy.data.writes import WRITES
 from swarm_client.deploy.desired import RUN_STACK
@@ -115,10 +114,18 @@ class Stack:
         `docker stack deploy` does not."""
         running = {it["ServiceID"]: it for it in self.tasks(services) if it["Status"]["State"] == "running"}
         for service in (it for it in services if it["ID"] in running):
-            with contextlib.suppress(ApiError):  # its host is down
-                for folder in list_anonymous_folders(self.client, service, running[service["ID"]]):
-                    short = self.short(service)
-                    yield Finding(WRITES, short, f"{folder} of {short} is in no named volume, and would be lost")
+            short, task = self.short(service), running[service["ID"]]
+            try:
+                folders = list_anonymous_folders(self.client, service, task)
+            except ApiError as error:
+                is_unknown = error.status >= 500 or error.kind == Kind.NODE_UNAVAILABLE
+                # The cluster replaces the tasks of a host that is down anyway.
+                if is_unknown and read(self.nodes.get(task["NodeID"]), "Status.State") == "ready":
+                    fact = f"cannot tell whether {short} has data outside its named volumes: {error.reason}"
+                    yield Finding(WRITES, short, fact)
+                continue
+            for folder in folders:
+                yield Finding(WRITES, short, f"{folder} of {short} is in no named volume, and would be lost")
 
     @cached_property
     def nodes(self) -> dict[str, Json]:

@@ -9,7 +9,9 @@ import pytest
 
 from swarm_agent.api import images
 from swarm_agent.images.arrivals import PULLED, RECEIVED
+from swarm_agent.model.objects import Node, NodeStatus
 from swarm_agent.model.service.depends_on import STACK
+from swarm_agent.model.specs import NodeSpec
 from tests.engine_answers.recordings import REGISTRY, make_digest, read_error, serve_image
 from tests.unit.api import keyed_kit
 from tests.unit.api.kit import NODE_ID, open_door
@@ -217,3 +219,35 @@ async def test_a_refused_login_gives_a_key_only_what_it_gets_without_one(world, 
         plain = keyed_kit.request("POST", "/services/create", spec)
         answer = await keyed.raw(plain.replace(b"\r\n", b"\r\nX-Registry-Auth: c2VjcmV0\r\n", 1))
     assert (int(answer[9:12]), engine.credentials) == (status, ["c2VjcmV0", None])
+
+
+@pytest.fixture
+async def silent_manager(world, monkeypatch):
+    """The cluster has a second manager, whose engine does not answer."""
+    door, _engine = world
+    other = Node(id="other", spec=NodeSpec(role="manager"), status=NodeStatus(state="ready"))
+    await door.store.update(lambda tx: tx.create(other))
+
+    async def query_engines(_context, nodes, _ask):
+        return ["its engine did not answer within 5 s" if node.id == "other" else None for node in nodes]
+
+    monkeypatch.setattr(images, "query_engines", query_engines)
+    monkeypatch.setattr(images.locations, "is_sharing", lambda _view: True)
+
+
+async def test_a_silent_manager_does_not_lack_the_image(world, silent_manager):
+    door, engine = world
+    status, answer = await door.call("GET", f"/distribution/{BARE}/json?local=true")
+    assert (status, answer.get("kind"), engine.credentials) == (503, "silent-engine", [])
+
+
+@pytest.mark.parametrize(
+    ("query", "registry", "status", "lookups"),
+    [("?local=true", RESOLVED, 503, 0), ("", DENIED, 503, 1), ("", RESOLVED, 200, 1)],
+)
+async def test_a_silent_engine_is_no_reason_to_refuse_a_key(world, silent_manager, query, registry, status, lookups):
+    door, engine = world
+    engine.answer = registry
+    async with keyed_kit.open_keyed(door) as keyed:
+        answer = await keyed.call("GET", f"/distribution/{BARE}/json{query}")
+    assert (answer[0], len(engine.credentials)) == (status, lookups)

@@ -132,7 +132,7 @@ def build(host, answer, shortages=None):
             raise BuildFailed("failed", "output")
         return arguments[1:-1]
 
-    client = SimpleNamespace(post=post, get=lambda _path: {**LIMIT, "Shortages": shortages})
+    client = SimpleNamespace(post=post, get=lambda _path: {**LIMIT, "Shortages": shortages, "Cluster": 4})
     return limit_builder(builder, client, host, warnings)("d", ["build", "-"]), "".join(warnings)
 
 

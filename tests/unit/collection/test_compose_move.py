@@ -156,7 +156,9 @@ class OldHost(Client):
     def stream(self, method, path, *_, **__):
         raise ApiError(path, 500, "path escapes") if method == "GET" else ApiError(path, *self.refusal)
 
-    call = stream
+    def call(self, method, path, *_, **__):
+        known, end = {"level": {"Agent": 7}, "changes": []}, path.rpartition("/")[2]
+        return known[end] if end in known else self.stream(method, path)
 
 
 @pytest.mark.parametrize("refusal", [(404, "page not found"), (503, "This node is not a swarm manager.")])

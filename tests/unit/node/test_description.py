@@ -2,10 +2,14 @@
 
 import asyncio
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 from swarm_agent import __version__
+from swarm_agent.dataplane.host_use import host_uses
 from swarm_agent.model.objects import NodeDescription
+from swarm_agent.model.report.host_use import NETWORK, HostUse
 from swarm_agent.node.description import Describer
+from swarm_agent.system.engine import EngineGone
 from tests.sim.virtual_time import clock, run
 
 
@@ -30,3 +34,9 @@ def test_the_description_is_checked_every_20_seconds_and_changes_are_sent():
 
     run(main())
     assert told == [(80, "b")]
+
+
+async def test_a_silent_engine_keeps_its_networks():
+    engine = SimpleNamespace(get=AsyncMock(side_effect=EngineGone("no answer")))
+    network = HostUse(NETWORK, "172.30.0.0/16", "site_default")
+    assert network in await host_uses(engine, before=[network])

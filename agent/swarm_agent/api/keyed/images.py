@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import AsyncGenerator
 from functools import partial
+from typing import NamedTuple
 
 from msgspec.structs import replace
 
@@ -14,7 +15,7 @@ from swarm_agent.access.images import HostCopy, ImageVerdict
 from swarm_agent.api import calls, folder_base, image_pins, image_uploads, images
 from swarm_agent.api.message import Request, Response, Stream, json_response
 from swarm_agent.images.references import ImageInfo, digest_in, find, image_reference, repository
-from swarm_agent.model.errors import BadRequest, Forbidden, NotFound, concerning, message_of
+from swarm_agent.model.errors import BadRequest, Forbidden, NotFound, SilentEngine, concerning, message_of
 from swarm_agent.model.image.images import BuildNote
 from swarm_agent.model.objects import Node
 from swarm_agent.model.specs import ServiceSpec
@@ -58,11 +59,20 @@ def _own_copy(context: KeyedContext, info: ImageInfo) -> HostCopy:
     return HostCopy(info, True, images.upkeep_of(context).way_of(info.id))
 
 
-async def _verdict(context: KeyedContext, reference: str) -> ImageVerdict:
-    """Raises ImageRefused for a name that must not reach an engine."""
+class _Judgement(NamedTuple):
+    verdict: ImageVerdict
+    silence: str = ""  # the hosts that are up and have not answered; a copy there could allow the image
+
+
+def _report_silence(reference: str, silence: str) -> SilentEngine:
+    return SilentEngine(f"cannot tell whether the cluster has image {reference[:300]} ({silence})", remedy="try again")
+
+
+async def _judge(context: KeyedContext, reference: str) -> _Judgement:
+    """Raises ImageRefused for a name that must not reach an engine, and SilentEngine if no registry may be asked."""
     view, grant = context.whole(), context.key.grant
     if reference in rules.used_by(view, grant.stacks):
-        return ImageVerdict.YES
+        return _Judgement(ImageVerdict.YES)
     if reason := rules.refusal(grant, reference):
         raise ImageRefused(context, reference, reason)
     nodes, copies = view.all(Node), []
@@ -72,12 +82,21 @@ async def _verdict(context: KeyedContext, reference: str) -> ImageVerdict:
             copies.append(_own_copy(context, await images.identify_own(context, info)))
         elif isinstance(info, ImageInfo):
             copies.append(HostCopy(info, node.spec.role == "manager"))
-    return rules.verdict(view, grant, reference, copies)
+    verdict = rules.verdict(view, grant, reference, copies)
+    failed = (node for node, answer in zip(nodes, answers, strict=True) if isinstance(answer, str))
+    silent = [node for node in failed if node.status.state == "ready"]
+    silence = f"no answer from the engine of {', '.join(node.display_name for node in silent)}" if silent else ""
+    needs_manager = verdict is not ImageVerdict.YES and context.request.flag("local")
+    if needs_manager and any(node.spec.role == "manager" for node in silent):
+        raise _report_silence(reference, silence)
+    return _Judgement(verdict, silence)
 
 
-async def _from_registry(context: KeyedContext, reference: str, is_usable: bool) -> Response:
-    """The registry's answer to the key's login. Raises ImageRefused."""
+async def _from_registry(context: KeyedContext, reference: str, is_usable: bool, silence: str) -> Response:
+    """The registry's answer to the key's login. Raises ImageRefused and SilentEngine."""
     answer = await images.ask_registry(_asking(context, reference), images.REGISTRY_TIMEOUT)
+    if answer.status != 200 and silence:
+        raise _report_silence(reference, f"{silence}; its registry says: {' '.join(message_of(answer.body).split())}")
     if answer.status != 200:
         reason = " ".join(message_of(answer.body).split())
         raise ImageRefused(context, reference, f"its registry does not give it ({reason})")
@@ -91,17 +110,20 @@ async def _from_registry(context: KeyedContext, reference: str, is_usable: bool)
 
 
 async def _require(context: KeyedContext, reference: str) -> None:
-    """Raises ImageRefused."""
-    if (verdict := await _verdict(context, reference)) is not ImageVerdict.YES:
-        await _from_registry(context, reference, verdict is ImageVerdict.IF_PULLABLE)
+    """Raises ImageRefused and SilentEngine."""
+    verdict, silence = await _judge(context, reference)
+    if verdict is not ImageVerdict.YES:
+        await _from_registry(context, reference, verdict is ImageVerdict.IF_PULLABLE, silence)
 
 
 async def distribution(context: KeyedContext) -> Response:
     """The registry may resolve a tag that the hosts use otherwise, because the client goes on with its digest."""
     reference = image_reference(context.term)
-    if (verdict := await _verdict(context, reference)) is ImageVerdict.YES:
+    verdict, silence = await _judge(context, reference)
+    if verdict is ImageVerdict.YES:
         return await images.distribution(_asking(context, reference))
-    return await _from_registry(context, reference, verdict is ImageVerdict.IF_PULLABLE or not digest_in(reference))
+    is_usable = verdict is ImageVerdict.IF_PULLABLE or not digest_in(reference)
+    return await _from_registry(context, reference, is_usable, silence)
 
 
 async def declare(context: KeyedContext) -> Response:
@@ -124,8 +146,11 @@ async def list_hosts(context: KeyedContext) -> Response:
     """The hosts that have one image. No host has an image that the key may not use."""
     if not (name := context.request.query.get("name")):
         raise BadRequest("name the image")
-    if not await _may_use(context, image_reference(name)):
-        return json_response([])
+    try:
+        if not await _may_use(context, image_reference(name)):
+            return json_response([])
+    except SilentEngine as error:  # a deployment also asks about the images that it has yet to build
+        return json_response([images.HostImage(hostname="the cluster", ready=True, error=error.cause)])
     hosts = await images.hosts_with(context, name)
     return json_response([replace(it, tags=rules.shown_tags(context.key.grant, it.tags)) for it in hosts])
 

@@ -15,6 +15,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.err
     Kind,
     Unreachable,
 )
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.levels import V0_5, lacks_call
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.polling import poll, retry_request
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.cluster import (
     is_clone,
@@ -184,7 +185,7 @@ class LocalNode(Declaration):
         try:
             self.client.post("/swarm-agent/v1/managers", {"RemoteAddrs": remotes})
         except ApiError as error:
-            if error.status != 404:  # an agent before 0.5 can only try the addresses that it knows
+            if not lacks_call(self.client, error, V0_5):  # an older agent can only try the addresses that it knows
                 raise
         self.check_cluster(self.wait_for("active"))
 

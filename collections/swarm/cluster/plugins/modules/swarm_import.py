@@ -139,6 +139,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.adoption_data import
 from ansible_collections.swarm.cluster.plugins.module_utils.adoption_file import encode_secrets, is_external
 from ansible_collections.swarm.cluster.plugins.module_utils.adoption_plan import check_secrets, plan_import
 from ansible_collections.swarm.cluster.plugins.module_utils.declare import Declaration, run_and_exit
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.answers import Json
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ApiError, ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.polling import poll
@@ -245,7 +246,7 @@ class Import(Declaration):
         uses = [use for spec in self.export.get("services") or [] for use in list_uses(self.export, spec)]
         copies, external, folders = {}, set(), {}
         for name in {use.source for use in uses if use.is_volume and "{{" not in use.source}:
-            found = [it for it in self.client.optional(f"/swarm-agent/v1/volume-hosts/{name}") or [] if "Volume" in it]
+            found = self._find_copies(name, listed)
             copies[name] = {it["Hostname"] for it in found if not is_external(it["Volume"])}
             if found and not copies[name]:
                 external.add(name)
@@ -258,6 +259,19 @@ class Import(Declaration):
             owners={it["Name"]: it["Hostname"] for it in list_managed_volumes(self.client) if it.get("NodeID")},
             services={it["Spec"]["Name"]: it["Spec"] for it in self.client.get("/services")},
         )
+
+    def _find_copies(self, name: str, nodes: list[Json]) -> list[Json]:
+        """Return the hosts that have a volume. One that is up and silent may have the newest data."""
+        try:
+            hosts = self.client.get(f"/swarm-agent/v1/volume-hosts/{name}")
+        except ApiError as error:
+            if error.status >= 500:
+                raise
+            return []  # no volume can have this name, or the agent is too old to search
+        ready = {node["Description"].get("Hostname") for node in nodes if node["Status"]["State"] == "ready"}
+        if silent := [f"{it['Hostname']}: {it['Error']}" for it in hosts if "Error" in it and it["Hostname"] in ready]:
+            raise ClientError(f"cannot tell which hosts have volume {name} ({'; '.join(silent)})", remedy="try again")
+        return [it for it in hosts if "Volume" in it]
 
     def _accept(self, findings: list[Finding]) -> bool:
         """Record the findings, and return whether none of them lacks consent."""

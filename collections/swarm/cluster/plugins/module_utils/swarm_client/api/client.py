@@ -70,7 +70,7 @@ class Client:
         return 0
 
     def get(self, path, **query):
-        """Send a GET request and return the decoded response. Retries during an election."""
+        """Send a GET request and return the decoded response. Retries while a refusal is transient."""
         return retry_request(lambda: self.call("GET", path, query), lambda error: error.transient, self.retry_seconds)
 
     def find(self, path: str, **query: object) -> Any:
@@ -78,12 +78,14 @@ class Client:
         try:
             return self.get(path, **query)
         except ApiError as error:
-            if error.status != 404:
+            if not error.is_absence:
                 raise
             return None
 
     def optional(self, path: str) -> Any:
-        """Like `get`, but return None after any refusal. A worker refuses most routes."""
+        """Like `get`, but return None after any refusal. A worker refuses most routes.
+
+        None does not prove an absence, so no decision may rest on it."""
         try:
             return self.get(path)
         except ApiError:

@@ -26,6 +26,7 @@ class Kind:
     WORKER = "worker"
     ALREADY_MEMBER = "already-member"
     NODE_UNAVAILABLE = "node-unavailable"
+    SILENT_ENGINE = "silent-engine"  # the answer depends on an engine that has given none
     NO_TASK = "no-task"
     USED_BY_TASK = "used-by-task"
     USED_BY_OTHERS = "used-by-others"  # by something that the access key cannot see
@@ -43,6 +44,7 @@ _KINDS_BY_WORDS = (
     (Kind.ALREADY_MEMBER, (503,), "already part of a swarm"),
     (Kind.NODE_UNAVAILABLE, (500, 503), r"^node \S+ is not available$"),
     (Kind.NO_TASK, (404,), "no task|No such container"),
+    (Kind.NODE_UNAVAILABLE, (404,), r"^the container of task \S+ cannot be inspected"),  # 404 is for `docker inspect`
     (Kind.USED_BY_TASK, (400, 403, 409, 500), "in use by task"),
     (Kind.NEEDS_ALL_LAYERS, (409,), "^the manager needs all layers"),
     (Kind.UNKNOWN_ROUTE, (404,), "page not found$"),
@@ -63,6 +65,11 @@ class ClientError(Exception):
         self.cause, self.call, self.remedy, self.kind = cause, call, remedy, kind
         self.reason = f"{cause}; {remedy}" if remedy else cause
         super().__init__(f"{call}: {self.reason}" if call else self.reason)
+
+    @property
+    def is_absence(self) -> bool:
+        """Return whether the server says that the object does not exist, and not only that it cannot tell."""
+        return self.status == 404 and self.kind != Kind.NODE_UNAVAILABLE
 
     @property
     def text(self) -> str:
@@ -93,7 +100,7 @@ class ApiError(ClientError):
         self.status = status
         self.conflict = self.kind == Kind.CONFLICT
         self.no_cluster = self.kind == Kind.NO_CLUSTER
-        self.transient = self.kind == Kind.ELECTION
+        self.transient = self.kind in (Kind.ELECTION, Kind.SILENT_ENGINE)
 
     def __str__(self) -> str:
         return f"{super().__str__()} (status {self.status})"

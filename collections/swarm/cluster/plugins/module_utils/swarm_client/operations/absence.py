@@ -68,7 +68,7 @@ def find_lost_folders(client: Client, node_id: str) -> Iterator[Json]:
         try:
             folders = list_anonymous_folders(client, service, running[service["ID"]])
         except ClientError as error:
-            if error.status == 404:  # the task has just ended
+            if error.is_absence:  # the task has just ended
                 continue
             text = f"any data in anonymous volumes will be lost, and the host cannot list these volumes: {error}"
             yield {"Kind": "data", "Severity": "warning", "Text": text, "Remedy": ""}

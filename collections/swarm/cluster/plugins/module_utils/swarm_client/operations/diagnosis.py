@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from ..api.answers import Json
 from ..api.client import Client, join_path
 from ..api.errors import ApiError, ClientError, Kind
+from ..api.levels import V0_5, lacks_call
 
 LOSSES = "/swarm-agent/v1/losses"
 
@@ -28,7 +29,8 @@ def read_problems(client: Client) -> ProblemList:
         overlaps = [_describe_overlap(overlap) for overlap in client.find("/swarm-agent/v1/overlaps") or ()]
         summary = client.get("/swarm-agent/v1/ui/summary")
     except ApiError as error:
-        why = "this agent is too old to list problems" if error.status == 404 else error.text
+        is_old = error.is_absence and lacks_call(client, error, V0_5)  # a worker's refusal says more
+        why = "this agent is too old to list problems" if is_old else error.text
         return ProblemList(overlaps, unknown=why)
     problems = sorted([*summary["problems"], *overlaps], key=lambda problem: not is_error(problem))
     return ProblemList(problems, level=summary.get("level", 0))

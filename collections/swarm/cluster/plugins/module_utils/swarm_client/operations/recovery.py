@@ -351,8 +351,11 @@ class Recovery:
             if restore_plan.read_progress(read_labels(self._client)):
                 return []
             read_backups(self._client, STATE)
-        except ApiError:  # state backups are off, or the cluster is too old for them
-            return []
+        except ApiError as error:
+            if error.status >= 500:
+                advice = f"If they are on, run {advise_verb('state backup')}."
+                return [f"Cannot tell whether state backups are on: {error.reason}. {advice}"]
+            return []  # state backups are off, or the cluster is too old for them
         try:
             Jobs(self._client, min(STATE_TIMEOUT, self._timeout)).run(STATE, "backups", {})
             lines = ["A new state backup has the current nodes."]

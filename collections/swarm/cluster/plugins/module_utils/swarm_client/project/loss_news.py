@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from ..api.answers import Json
 from ..api.client import Client
-from ..api.errors import ClientError
+from ..api.errors import ClientError, Kind
 from ..deploy.changes import Plan
 from ..rules.words import format_count, join_names
 
@@ -36,7 +36,7 @@ class LossNews:
         try:
             return dict(self._client.get("/swarm-agent/v1/losses", stack=self._stack))
         except ClientError as error:
-            if error.status != 404:  # agents before 0.6
+            if error.kind != Kind.UNKNOWN_ROUTE:  # agents before 0.6
                 self._warnings.append(f"cannot tell what the loss of a host would cost: {error}")
             return {}
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from ..api.answers import Json
 from ..api.client import Client, join_path
 from ..api.errors import ApiError
+from ..api.levels import V0_8, lacks_call
 from .logs import read_last_lines
 
 EXPLAIN = "/swarm-agent/v1/explain"
@@ -17,7 +18,7 @@ def read_causes(client: Client, stack: str) -> dict[str, str]:
     try:
         return dict(client.get("/swarm-agent/v1/ends", stack=stack))
     except ApiError as error:
-        if error.status not in (403, 404):  # an older agent rejects unknown calls from an access key
+        if error.status != 403 and not lacks_call(client, error, V0_8):  # a key is forbidden unknown calls
             raise
         return {}
 

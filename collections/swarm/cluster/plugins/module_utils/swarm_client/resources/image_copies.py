@@ -12,11 +12,24 @@ from .service_values import image_name
 
 PATH = "/swarm-agent/v1/images"
 DONE = "done"
+_ABSENT = "the host does not have it"  # each other error leaves that open
 
 
 def list_image_hosts(client: Client, name: str) -> list[Json]:
     """Return what each host has of an image, or without a name all images of all hosts."""
     return list(client.get(PATH, name=name))
+
+
+def describe_silence(hosts: Iterable[Json]) -> str:
+    """Return the hosts that are up and have not said whether they have an image, with their reasons; or ""."""
+    silent = (it for it in hosts if it.get("Ready") and it.get("Error", _ABSENT) != _ABSENT)
+    return "; ".join(f"{it['Hostname']}: {it['Error']}" for it in silent)
+
+
+def describe_absence(client: Client, image: str) -> str:
+    """Return what is known about an image that no host has reported."""
+    silence = describe_silence(list_image_hosts(client, image))
+    return f"it is unknown whether a host has {image} ({silence})" if silence else f"no host has {image}"
 
 
 def push_image(

@@ -5,6 +5,7 @@ from __future__ import annotations
 from ..api.answers import Json
 from ..api.client import Client
 from ..api.errors import ClientError
+from ..api.levels import V0_6, lacks_call
 
 REFUSED_NOW = "the cluster would refuse this now: "
 
@@ -14,7 +15,7 @@ def predict_refusals(client: Client, proposal: Json) -> list[str]:
     try:
         rejections = client.post("/swarm-agent/v1/validate", {"Changes": [proposal]})
     except ClientError as error:
-        if error.status != 404 and not error.no_cluster:
+        if not error.no_cluster and not lacks_call(client, error, V0_6, on_any_host=True):
             raise
         return []
     return [REFUSED_NOW + rejection["Message"] for rejection in rejections]

@@ -6,7 +6,7 @@ import time
 
 from ..api.answers import Json
 from ..api.client import by_name
-from ..api.errors import ApiError, ClientError, Unreachable
+from ..api.errors import ApiError, ClientError, Kind, Unreachable
 from ..api.polling import poll
 from ..api.reading import Access
 from ..rules.job_labels import CRON, ON_DEMAND, ON_DEMAND_LEVEL, keep_waiting
@@ -234,6 +234,8 @@ class Services:
         try:
             answer: Json = self.client_for(name).get(f"/distribution/{name}/json", local="true")
         except (ApiError, Unreachable) as error:
+            if error.kind == Kind.SILENT_ENGINE:  # the registry must not take the manager's place
+                raise
             reason = error.reason.rstrip(".")
         else:
             if answer.get("StandIn"):

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from ..api.answers import Json, parse_answer
 from ..api.client import Client
 from ..api.errors import ApiError, ClientError
+from ..api.levels import V0_7, lacks_call
 from ..rules.remedies import Action
 
 PATH = "/swarm-agent/v1/variables"
@@ -141,7 +142,8 @@ def apply_changes(client: Client, stack: str, changes: Changes, user: str, dry_r
         client.post(f"{PATH}/{stack}", {"Set": values, "Remove": changes.removed, "User": user, "DryRun": dry_run})
     except ApiError as error:
         too_old = f"stored variables need release 0.7 on all hosts; run {Action.UPGRADE()}"
-        raise ClientError(too_old if error.status == 404 else error.reason) from None
+        is_old = lacks_call(client, error, V0_7, on_any_host=True)
+        raise ClientError(too_old if is_old else error.reason) from None
 
 
 def encode_option(value: Json) -> str:

@@ -12,6 +12,7 @@ from urllib.parse import quote_plus
 from ..api.answers import parse_answer
 from ..api.client import Client
 from ..api.errors import ApiError
+from ..api.levels import V0_9, lacks_call
 from ..api.reading import Access
 from ..rules.words import join_names
 
@@ -130,7 +131,7 @@ def _ask_hosts(client: Client, stack: str, query: dict[str, str]) -> tuple[HostS
     try:
         found = client.get(f"/swarm-agent/v1/surveys/{stack}", **query)
     except ApiError as error:
-        if error.status not in (403, 404):  # a key is forbidden the calls that its manager does not know
+        if error.status != 403 and not lacks_call(client, error, V0_9):  # a key is forbidden unknown calls
             raise
         return ()
     return tuple(parse_answer(HostSurvey, host) for host in found)

@@ -10,7 +10,7 @@ from dataclasses import replace
 from datetime import datetime
 
 from ...api.answers import Json
-from ...resources.image_copies import list_image_hosts
+from ...resources.image_copies import describe_silence, list_image_hosts
 from ...resources.patch import read
 from ...resources.service import IMAGE, Services
 from ...resources.service_values import image_name
@@ -41,7 +41,11 @@ def _check_image(services: Services, state: State, short: str) -> Iterator[Findi
     local_ids = _collect_local_ids(namesakes, state.manager)
     load = f"Load the image that you want with {Action.LOAD_IMAGE(name)}"
     is_new = image != running
-    if is_new and not any(copy.get("ID") in local_ids for copy in copies):
+    is_foreign = is_new and not any(copy.get("ID") in local_ids for copy in copies)
+    if is_foreign and (silence := describe_silence(namesakes)):
+        fact = f"it is unknown whether a host has {name}, which `pull_policy: never` needs ({silence})"
+        yield Finding(NO_IMAGE, image, fact, f"Try again. {load}, if it is missing.")
+    elif is_foreign:
         fact = f"{name} would come from its registry, which `pull_policy: never` forbids"
         yield Finding(NO_IMAGE, image, fact, f"{load}, or remove `pull_policy`.")
     elif is_new and running.startswith(f"{name}@") and _find_newer(list_image_hosts(client, running), copies):

@@ -35,7 +35,9 @@ def _make_node_path(node: str, call: str) -> str:
 
 
 def find_folder_base(client: Client, stack: str, path: str) -> Json:
-    """Return the manager's description of the image that a stack has for a folder. An older manager gives none."""
+    """Return the manager's description of the image that a stack has for a folder. An older manager gives none.
+
+    It only shortens an upload, so the reason for having none does not matter."""
     try:
         return dict(client.get("/swarm-agent/v1/images/folder-base", stack=stack, folder=path))
     except ApiError as error:

@@ -19,6 +19,7 @@ from urllib.parse import quote
 
 from ...api.client import Client
 from ...api.errors import ApiError, ClientError, parse_refusal
+from ...api.levels import V0_7, lacks_call
 from ...resources import image_copies
 
 POLL = 0.2  # seconds
@@ -37,10 +38,12 @@ def _connect_agent(manager: str, node: str) -> socket.socket:
                 response.begin()
             except http.client.HTTPException as error:
                 raise OSError(f"invalid response: {error!r}") from None
-            if response.status == 404:
-                raise OSError("the manager's agent is older than 0.7; upgrade the cluster")
             if response.status != 101:
-                raise OSError(parse_refusal("", response.status, response.read()).reason)
+                refusal = parse_refusal("", response.status, response.read())
+                with contextlib.suppress(ClientError):  # the refusal matters
+                    if lacks_call(Client(manager), refusal, V0_7):
+                        raise OSError("the manager's agent is older than 0.7; upgrade the cluster")
+                raise OSError(refusal.reason)
         stack.pop_all()
         return sock
 

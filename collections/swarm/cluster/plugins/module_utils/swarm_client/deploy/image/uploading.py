@@ -9,20 +9,27 @@ from typing import IO
 
 from ...api.client import PIECE, Client
 from ...api.errors import ApiError, ClientError, NoAnswer
+from ...api.levels import V0_7, lacks_call
+from ...api.polling import retry_request
 
 LOAD_SECONDS = 1800  # for the manager's engine, after the last byte
+REMOVAL_SECONDS = 15  # an engine's list of images can fail with 404 while it removes one
 
 
 def count_present_layers(client: Client, stack: str, diff_ids: Sequence[str]) -> int:
     """Return how many of an image's layers the cluster has, counted from the lowest. Raises ClientError."""
-    try:
-        return int(client.post("/swarm-agent/v1/images/layers", {"Stack": stack, "Layers": diff_ids})["Present"])
-    except ApiError as error:
-        if error.status == 404:
-            raise ClientError(
-                "image uploads need agent release 0.7 or later on the manager; upgrade the cluster"
-            ) from None
-        raise
+
+    def ask() -> int:
+        try:
+            return int(client.post("/swarm-agent/v1/images/layers", {"Stack": stack, "Layers": diff_ids})["Present"])
+        except ApiError as error:
+            if lacks_call(client, error, V0_7):
+                raise ClientError(
+                    "image uploads need agent release 0.7 or later on the manager; upgrade the cluster"
+                ) from None
+            raise
+
+    return retry_request(ask, lambda error: error.is_absence, REMOVAL_SECONDS, 1)
 
 
 def upload_image(manager: str, stack: str, digest: str, file: IO[bytes]) -> None:

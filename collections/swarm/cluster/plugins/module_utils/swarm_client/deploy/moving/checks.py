@@ -22,7 +22,7 @@ from ..desired import Desired, Options, parse_environment
 from ..state import SLOT, State, list_mounts
 from .files import list_unmounted
 from .mounts import DataPlan, is_part_of, list_sent_files
-from .project import PROJECT, Container, Files, Project
+from .project import PROJECT, SECRETS, Container, Files, Project
 from .record import Record
 from .settings import list_differences
 from .states import find_state_change
@@ -206,6 +206,9 @@ def _compare_ports(container: Container, spec: Json) -> Iterator[Finding]:
 
 def _compare_files(container: Container, sent: dict[str, Files], desired: Desired) -> Iterator[Finding]:
     read_only = set(map(clean_path, desired.steps[container.service].get("read_only", ())))
+    if SECRETS not in sent and (reason := container.unread.get(SECRETS)):
+        fact = f"cannot tell which secrets the container of service {container.service} has: {reason}"
+        yield Finding(FILE, f"{container.service}:{SECRETS}", fact, "Compare them with your project's by hand.")
     for target in list_unmounted(container, sent):
         if reason := container.unread.get(target):
             fact = f"cannot compare {target} of service {container.service} with its container's: {reason}"

@@ -15,21 +15,18 @@ from urllib.parse import urlencode
 
 from ...api.answers import Json
 from ...api.client import Client, join_path
-from ...api.errors import ApiError, Kind
+from ...api.errors import ApiError
+from ...api.levels import V0_10, lacks_call
 from ...rules.file_owners import narrow_by_folders
 from ...rules.folders import is_inside
 from .project import SECRETS, Container, Files, Permissions, name_source
 
 _LARGEST_ARCHIVE = 5 << 20  # bytes; more than any folder that travels as configs
+_DELETED = 2  # a kind of the engine's changes
 
 
 class _Unreadable(Exception):
     """The message says why."""
-
-
-def is_unknown_call(error: ApiError) -> bool:
-    """Return whether an agent is too old for a call. A worker takes such a call for one of the managers."""
-    return error.status == 404 or error.kind == Kind.WORKER
 
 
 def list_unmounted(container: Container, targets: Collection[str]) -> list[str]:
@@ -55,19 +52,32 @@ def add_files(client: Client, stack: str, container: Container, targets: Collect
         try:
             files[target], _permissions = _read_from_engine(client, container, target)
         except ApiError as error:
-            unread |= {} if error.status == 404 else {target: error.reason}
+            unread |= {} if error.is_absence else {target: error.reason}
         except _Unreadable as error:
             unread[target] = str(error)
-    secrets = _list_written_secrets(client, container)
+    try:
+        secrets = _list_written_secrets(client, container)
+    except ApiError as error:
+        secrets = ()
+        unread.setdefault(SECRETS, error.reason)
     return replace(container, files=files, permissions=permissions, unread=unread, written_secrets=secrets)
 
 
 def _list_written_secrets(client: Client, container: Container) -> tuple[str, ...]:
     try:
         files, _permissions = _read_from_engine(client, container, SECRETS)
-    except (ApiError, _Unreadable):  # most containers lack the folder
-        return ()
+    except (ApiError, _Unreadable) as error:
+        if isinstance(error, ApiError) and error.is_absence:  # most containers lack the folder
+            return ()
+        return tuple(list_unmounted(container, _list_added_files(client, container, SECRETS)))
     return tuple(list_unmounted(container, files))
+
+
+def _list_added_files(client: Client, container: Container, folder: str) -> list[str]:
+    """Return what a container has in a folder beyond its image. The engine tells that even if it makes no archive."""
+    changes = client.get(f"/containers/{container.id}/changes") or ()
+    paths = [it["Path"] for it in changes if it["Kind"] != _DELETED and it["Path"].startswith(f"{folder}/")]
+    return [path for path in paths if not any(other.startswith(f"{path}/") for other in paths)]
 
 
 def _read_from_engine(client: Client, container: Container, target: str) -> tuple[Files, Permissions]:
@@ -84,7 +94,7 @@ def _read_mount(client: Client, stack: str, container: Container, mount: Json) -
     try:
         packed = _download(client.stream("POST", f"/swarm-agent/v1/originals/{stack}/read", source=name_source(mount)))
     except ApiError as error:
-        raise _Unreadable(reason if is_unknown_call(error) else error.reason) from None
+        raise _Unreadable(reason if lacks_call(client, error, V0_10) else error.reason) from None
     return _unpack_archive(packed, target)
 
 
@@ -100,6 +110,15 @@ def _download(pieces: Iterable[bytes]) -> bytes:
 def _unpack_archive(packed: bytes, target: str) -> tuple[Files, Permissions]:
     """Return the files of an archive whose first entry is the target. A link counts as the file that it leads to."""
     import tarfile  # other deployments start faster without it
+
+    try:
+        return _read_members(packed, target)
+    except tarfile.ReadError:  # the engine sends its status before it reads the files
+        raise _Unreadable("its archive is incomplete") from None
+
+
+def _read_members(packed: bytes, target: str) -> tuple[Files, Permissions]:
+    import tarfile
 
     files: Files = {}
     permissions: Permissions = {}

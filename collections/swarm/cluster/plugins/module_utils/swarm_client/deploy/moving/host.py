@@ -11,10 +11,11 @@ from dataclasses import replace
 from ...api.answers import Json
 from ...api.client import Client
 from ...api.errors import ApiError, parse_refusal
+from ...api.levels import V0_10, lacks_call
 from ...api.polling import PATIENCE, poll
 from ...resources.patch import read
 from ..image.images import query_each
-from .files import add_files, is_unknown_call
+from .files import add_files
 from .project import PROJECT, Container, Files, Project, group_by_start
 from .record import Record
 
@@ -100,7 +101,7 @@ class ComposeHost:
         try:
             return self.call_original(action, name, source)
         except ApiError as error:
-            if not is_unknown_call(error):
+            if not lacks_call(self._client, error, V0_10):
                 raise
             return {}
 
@@ -109,7 +110,7 @@ class ComposeHost:
         try:
             self._client.post("/swarm-agent/v1/host-names", names)
         except ApiError as error:
-            if not is_unknown_call(error):
+            if not lacks_call(self._client, error, V0_10):
                 raise
 
     def stop_containers(self, project: Project) -> None:

@@ -10,6 +10,7 @@ from ...api.answers import Json
 from ...api.errors import ApiError, ClientError
 from ...api.polling import Tell
 from ...api.waits import explain_wait
+from ...resources.image_copies import describe_absence
 from ...resources.patch import read
 from ...resources.registry_logins import parse_registry
 from ...resources.service import IMAGE, PLATFORMS, Services, platforms_of
@@ -83,7 +84,8 @@ class NewImages:
             offered = [] if self._desired.steps[change.short]["build"] else self._read_platforms(image)
         except ApiError as error:
             if not self._is_on_a_host(image):
-                fact = f"no host has {image}, and its registry does not provide it ({error.reason.rstrip('.')})"
+                absence = describe_absence(self._services.client_for(image), image)
+                fact = f"{absence}, and its registry does not provide it ({error.reason.rstrip('.')})"
                 return f"{fact}; check the name and the login"
         problem = describe_mismatch(change.spec, offered, self._state)
         return problem and f"{problem}; choose another image or platform"

@@ -43,7 +43,7 @@ class SshPorts:
         if servers == self._servers and time.monotonic() < self._expires:
             return
         owners = find_listeners({f"{number}/tcp" for number, _address in servers})
-        activated = _list_activated_ports() if any(owner.pid == 1 for owner in owners.values()) else set()
+        activated = _list_activated_ports() if any(owner.name == "systemd" for owner in owners.values()) else set()
         self.found = select_ssh_ports(owners, activated)
         self._servers, self._expires = servers, time.monotonic() + MAX_AGE
 
@@ -68,7 +68,7 @@ def select_ssh_ports(owners: dict[BoundPort, SocketOwner], activated: Collection
     found = []
     for port, owner in owners.items():
         is_server = owner.name in _SERVERS and not _CONTAINER.search(owner.cgroups)
-        is_activated = owner.pid == 1 and port.number in activated
+        is_activated = owner.name == "systemd" and port.number in activated
         is_open = not port.address or (is_ipv4(port.address) and not ipaddress.ip_address(port.address).is_loopback)
         if (is_server or is_activated) and is_open:
             found.append(port)

@@ -29,7 +29,7 @@ def describe_silence(hosts: Iterable[Json]) -> str:
 def describe_absence(client: Client, image: str) -> str:
     """Return what is known about an image that no host has reported."""
     silence = describe_silence(list_image_hosts(client, image))
-    return f"it is unknown whether a host has {image} ({silence})" if silence else f"no host has {image}"
+    return f"no host that answers has {image} ({silence})" if silence else f"no host has {image}"
 
 
 def push_image(

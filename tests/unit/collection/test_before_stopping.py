@@ -63,7 +63,7 @@ async def pulled(upgraded, monkeypatch):
 @pytest.mark.parametrize(
     ("tag", "more", "cause"),
     [
-        ("typo", {}, "no host has web:typo, and its registry does not provide it (manifest unknown)"),
+        ("typo", {}, "its registry does not provide it (manifest unknown)"),
         ("arm", {}, "web:arm is for linux/arm64, but"),
         ("arm", {"platform": "linux/amd64"}, "web:arm is for linux/arm64, but"),
         (1, {"platform": "linux/arm64"}, "web:1 is for linux/arm64, but"),

@@ -118,7 +118,8 @@ def swarm_cluster(name: str, host: dict[str, Any], arguments: dict[str, Any]) ->
 
 def swarm_join_token_info(name: str, host: dict[str, Any], arguments: dict[str, Any]) -> dict[str, Any]:
     """Return tokens from which swarm_cluster derives the role."""
-    return {"manager": "manager-token", "worker": "worker-token", "remote_addrs": ["manager:2377"]}
+    tokens = {"manager": "manager-token", "worker": "worker-token"}
+    return {**tokens, "remote_addrs": ["manager:2377"], "published_ports": dict.fromkeys(tokens, "")}
 
 
 def swarm_node_info(name: str, host: dict[str, Any], arguments: dict[str, Any]) -> dict[str, Any]:

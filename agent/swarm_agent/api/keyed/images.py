@@ -59,7 +59,7 @@ def _own_copy(context: KeyedContext, info: ImageInfo) -> HostCopy:
     return HostCopy(info, True, images.upkeep_of(context).way_of(info.id))
 
 
-class _Judgement(NamedTuple):
+class _HostsVerdict(NamedTuple):
     verdict: ImageVerdict
     silence: str = ""  # the hosts that are up and have not answered; a copy there could allow the image
 
@@ -68,11 +68,11 @@ def _report_silence(reference: str, silence: str) -> SilentEngine:
     return SilentEngine(f"cannot tell whether the cluster has image {reference[:300]} ({silence})", remedy="try again")
 
 
-async def _judge(context: KeyedContext, reference: str) -> _Judgement:
+async def _judge(context: KeyedContext, reference: str) -> _HostsVerdict:
     """Raises ImageRefused for a name that must not reach an engine, and SilentEngine if no registry may be asked."""
     view, grant = context.whole(), context.key.grant
     if reference in rules.used_by(view, grant.stacks):
-        return _Judgement(ImageVerdict.YES)
+        return _HostsVerdict(ImageVerdict.YES)
     if reason := rules.refusal(grant, reference):
         raise ImageRefused(context, reference, reason)
     nodes, copies = view.all(Node), []
@@ -89,7 +89,7 @@ async def _judge(context: KeyedContext, reference: str) -> _Judgement:
     needs_manager = verdict is not ImageVerdict.YES and context.request.flag("local")
     if needs_manager and any(node.spec.role == "manager" for node in silent):
         raise _report_silence(reference, silence)
-    return _Judgement(verdict, silence)
+    return _HostsVerdict(verdict, silence)
 
 
 async def _from_registry(context: KeyedContext, reference: str, is_usable: bool, silence: str) -> Response:

@@ -97,3 +97,9 @@ def test_a_workflow_for_pull_requests_skips_those_that_get_no_secrets():
     assert conditions
     for condition in conditions:
         assert "head.repo.full_name == github.repository && github.actor != 'dependabot[bot]'" in condition
+
+
+def test_each_workflow_for_production_prunes():
+    """Otherwise a renamed worker keeps running the old code. A preview always prunes."""
+    lines = [line for text in find_yaml("swarm deploy").values() for line in re.findall("swarm deploy.*", text)]
+    assert lines and all("--prune" in line or "--preview" in line for line in lines), lines

@@ -9,7 +9,9 @@ from msgspec.structs import astuple, replace
 from swarm_agent.manager.control.services import pause_update
 from swarm_agent.model import levels
 from swarm_agent.model.routing.answer_checks import NO_ANSWER, AnswerFindings, AnswerReport, ProbeReply, Tally, check_id
+from swarm_agent.model.service.depends_on import STACK
 from swarm_agent.model.specs import Global, Placement, Replicated, ServiceMode
+from swarm_agent.model.stack.previews import Preview
 
 from .answer_check_world import ABANDONED, AT_ONCE, HANGS, LABELS, ROLLING, STOP_FIRST, now, with_site
 
@@ -484,3 +486,21 @@ async def test_the_watch_waits_for_the_counts_of_a_busy_router(site):
 
         delays[router], router.read_counters = 12, read_late
     assert await site.deploy("v2", lambda path: 200 if path == "/" else 500) == "rollback_completed"
+
+
+@pytest.mark.parametrize("case", ["a preview", "like production", "no preview"])
+@with_site
+async def test_status_400_fails_only_a_preview_whose_production_answers_better(site, case):
+    site.versions["refusing"] = lambda path: 400
+    if case == "like production":
+        site.versions["v1"] = site.versions["refusing"]
+    await site.create()
+    if case != "no preview":
+        await site.w.store.update(lambda tx: tx.create(Preview(id="shop--a", project="shop")))
+    labels = LABELS | {STACK: "shop--a", "swarm.http.host": "a.preview.test"}
+    site.id = await site.w.create("refusing", 1, name="shop--a_web", labels=labels)
+    await asyncio.sleep(30)
+    assert "/ answered 400" in site.check.evidence
+    assert site.check.state == ("failed" if case == "a preview" else "passed")
+    del site.versions["refusing"]  # as when a service behind it is repaired
+    await site.w.until(lambda: site.check.state == "passed", 10)

@@ -96,6 +96,8 @@ def check_write(view: Reader, new: Declared, old: Declared | None = None) -> Non
                 raise Forbidden(f"the name {name} is reserved for the previews of {reserving.id}, which expire")
         return
     breaches = list(_check_object(view, preview, setup.settings, new, old))
+    if setup.settings.isolated:
+        breaches += _check_isolation(new)
     if isinstance(new, Service):
         breaches += _check_size(new.spec, max(setup.settings.memory, preview.memory))
         breaches += [*_check_volumes(view, stack, new.spec), *_check_ports_and_labels(preview, new.spec)]
@@ -128,6 +130,16 @@ def _check_object(
         count = 1 + sum(stack_of(view, it) == preview.id for it in view.all(type(new)))
         if count > _MOST[type(new)].most:
             yield "", limits.refusal(_MOST[type(new)], count)
+
+
+def _check_isolation(new: Declared) -> Breaches:
+    """All of its own networks are internal, and no preview can have another network or a published port.
+
+    A task without a network would get the engine's bridge, or with a route the ingress network."""
+    if isinstance(new, Network) and not new.spec.internal:
+        yield "Internal", "the previews are isolated, but the network is not internal (an older `swarm` omits that)"
+    if isinstance(new, Service) and not new.spec.task_template.networks:
+        yield "Networks", "the previews are isolated, but the service has none of their networks"
 
 
 def _read_memory(spec: ServiceSpec) -> int:

@@ -5,15 +5,16 @@ They use the whole store, because they write what no key may write itself. So ea
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable
 from typing import Any
 
 from swarm_agent.access.calls import require_stack
 from swarm_agent.manager.predicates import node_is_lost
-from swarm_agent.manager.previews import opening, removal, seeding, setups
+from swarm_agent.manager.previews import opening, originals, removal, seeding, setups
 from swarm_agent.model.errors import Conflict, NotFound
 from swarm_agent.model.stack.previews import Preview, PreviewRequest, PreviewSettings, PreviewSetup
-from swarm_agent.status.previews import list_urls
+from swarm_agent.status.previews import judge_health, list_urls
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
 from swarm_client.rules.preview_names import SEPARATOR, name_set
@@ -27,8 +28,7 @@ async def list_setups(context: Context) -> Response:
     view, found = await context.manager.store.read(), []
     for setup in sorted(view.all(PreviewSetup), key=lambda it: it.id):
         if context.key is None or name_set(setup.id) in context.key.grant.stacks:
-            previews = [_describe_preview(view, it) for it in view.find(Preview, project=setup.id)]
-            found.append({"Project": setup.id, "Settings": setup.settings, "Previews": previews})
+            found.append(_describe_setup(view, setup))
     return json_response(found)
 
 
@@ -36,13 +36,14 @@ async def store_setup(context: Context) -> Response:
     wanted = context.request.json(PreviewSettings)
 
     def store(tx: Tx) -> object:
-        settings, warnings = setups.store_setup(tx, context.term, wanted).settings, []
+        setup = setups.store_setup(tx, context.term, wanted)
+        settings, warnings = setup.settings, []
         try:
             seeding.choose_backups(tx, settings.seed)
         except Conflict as error:
             warnings.append(f"no preview can be created yet: {error}")
         keys = sorted(key.name for key in setups.list_keys(tx, context.term))
-        return {"Settings": settings, "Keys": keys, "Warnings": warnings}
+        return {"Settings": settings, "Keys": keys, "Warnings": warnings, **_describe_originals(tx, setup)}
 
     return await _write(context, context.term, store)
 
@@ -82,6 +83,22 @@ async def _write(context: Context, project: str, change: Callable[[Tx], object])
         await store.read()
         return json_response(change(store.draft()) or {})
     return json_response(await store.update(change) or {})
+
+
+def _describe_setup(view: Reader, setup: PreviewSetup) -> dict[str, Any]:
+    previews = []
+    for preview in view.find(Preview, project=setup.id):
+        health, problem = judge_health(view, preview, time.time_ns())
+        previews.append(_describe_preview(view, preview) | {"Health": health, "Problem": problem})
+    return {"Project": setup.id, "Settings": setup.settings, "Previews": previews, **_describe_originals(view, setup)}
+
+
+def _describe_originals(view: Reader, setup: PreviewSetup) -> dict[str, Any]:
+    """A key learns these names too, so that its deployments can warn of them."""
+    return {
+        "OriginalHosts": originals.map_hosts(view, setup),
+        "SeedQueues": originals.list_queues(view, setup.settings.seed),
+    }
 
 
 def _describe_preview(view: Reader, preview: Preview) -> dict[str, Any]:

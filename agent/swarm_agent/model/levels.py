@@ -26,6 +26,7 @@ lowers it. Whatever an older agent would drop or misread is used only from its l
 | | | manual, queued and Compose's jobs; the context of a match in logs; the spans of log files |
 | | | previews; the expiry of variables |
 | 8 | 0.10 | published ports over IPv6; private files; host names and first starts that are noted with the data |
+| | | isolated previews; probes that fail with status 400 |
 """
 
 from __future__ import annotations

@@ -225,6 +225,8 @@ class _CheckRun:
         return series.add(answer, port, failed=failed, counts=series.has_passed or not failed, shared=shared)
 
     async def _is_new_refusal(self, index: int, status: int) -> bool:
+        if status == 400 and self.order.fails_at_400:
+            return True
         if status < 400 or (old_probe := self._old_probes[index]) is None:
             return False
         recorded = next((reply for reply in self.order.baseline if reply.probe == index), None)

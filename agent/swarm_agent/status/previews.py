@@ -1,15 +1,19 @@
-"""The previews on the page, and which problems are theirs."""
+"""The previews on the page, their health, and which problems are theirs."""
 
 from __future__ import annotations
 
+from swarm_agent.manager import history
 from swarm_agent.model.image.images import BUILDS
-from swarm_agent.model.objects import Service
+from swarm_agent.model.objects import CheckState, Service
 from swarm_agent.model.routing.routes import routing
+from swarm_agent.model.stack.deployments import DeploymentResult
 from swarm_agent.model.stack.previews import Preview
 from swarm_agent.store.view import Reader
 from swarm_client.rules.preview_names import read_stack
 
+from .releases import is_locked
 from .schema import PreviewRow, Problem
+from .services import summarize
 
 
 def list_urls(view: Reader, preview: Preview) -> list[str]:
@@ -20,6 +24,29 @@ def list_urls(view: Reader, preview: Preview) -> list[str]:
         if paths := [path for wanted in routed for name, path in wanted.claims if name == host]:
             urls.append(f"https://{host}{min(paths, key=len) or '/'}")
     return urls
+
+
+def judge_health(view: Reader, preview: Preview, now: int) -> tuple[str, str]:
+    """Return a preview's health as one word, and its problem or "". `now`: nanoseconds since the epoch."""
+    if preview.is_removed:
+        return "removed", ""
+    if is_locked(view, preview.id, now):
+        return "deploying", ""
+    entries, services = history.of_stack(view, preview.id), history.services_of(view, preview.id)
+    if entries and entries[-1].result is DeploymentResult.FAILED:
+        return "failed", f"deployment {entries[-1].number} has failed"
+    if entries and entries[-1].result in (DeploymentResult.RUNNING, DeploymentResult.INTERRUPTED):
+        return "failed", f"deployment {entries[-1].number} was interrupted"
+    summaries = [summarize(view, service, now) for service in services]
+    if not any(it.row.wanted for it in summaries if not it.row.mode.endswith("job")):
+        return "stopped", ""
+    for service, summary in zip(services, summaries, strict=True):
+        check = service.answer_check
+        if summary.problem is not None:
+            return "unhealthy", f"{service.spec.name}: {summary.problem.text}"
+        if check is not None and check.state is CheckState.FAILED and check.rechecks:
+            return "unhealthy", f"{service.spec.name}: it fails its answer check"
+    return ("starting" if any(it.busy for it in summaries) else "healthy"), ""
 
 
 def list_rows(view: Reader) -> list[PreviewRow]:

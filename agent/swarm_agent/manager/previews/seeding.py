@@ -30,7 +30,7 @@ from swarm_client.rules.preview_names import rename_volume
 from .setups import require_setup
 
 
-def _list_sources(view: Reader, seed: str) -> list[Volume]:
+def list_sources(view: Reader, seed: str) -> list[Volume]:
     """Return the seed's volumes that have backups: those that it uses, or all if it is down. None is borrowed."""
     owners, used, unused = Owners(view), [], []
     for volume in (it for it in view.all(Volume) if view.get(BackupState, it.id)):
@@ -44,7 +44,7 @@ def _list_sources(view: Reader, seed: str) -> list[Volume]:
 
 def choose_backups(view: Reader, seed: str, settled: Mapping[str, str] | None = None) -> list[tuple[Volume, Snapshot]]:
     """Return the seed's newest set. `settled` has the backup jobs of the volumes that are done. Raises Conflict."""
-    sources, chosen = _list_sources(view, seed) if seed else [], []
+    sources, chosen = list_sources(view, seed) if seed else [], []
     if seed and not sources:
         raise Conflict(
             f"there is no stack {seed} with a backed-up volume, so a preview would start without data",

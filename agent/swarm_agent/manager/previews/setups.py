@@ -13,7 +13,7 @@ from swarm_agent.manager.control import levels
 from swarm_agent.model import limits
 from swarm_agent.model.errors import BadRequest, Conflict, NotFound
 from swarm_agent.model.kinds import Kind
-from swarm_agent.model.levels import V0_9
+from swarm_agent.model.levels import V0_9, V0_10
 from swarm_agent.model.objects import Config, Network, Secret, Service
 from swarm_agent.model.routing import routes
 from swarm_agent.model.stack.access import AccessKey
@@ -57,6 +57,10 @@ def store_setup(tx: Tx, project: str, settings: PreviewSettings) -> PreviewSetup
             "between them"
         )
     settings, stored = _normalize_settings(settings), tx.get(PreviewSetup, project)
+    if settings.isolated:
+        levels.require(tx, V0_10, "an isolated preview")
+    if stored is not None and stored.settings.isolated != settings.isolated:
+        _require_no_networks(tx, project)
     if stored is None or stored.settings.domain != settings.domain:
         _check_domain(tx, project, settings.domain)
     if stored is not None:
@@ -79,6 +83,15 @@ def remove_setup(tx: Tx, project: str) -> None:
             remedy="remove it first with `swarm access rm NAME`",
         )
     tx.delete(PreviewSetup, project)
+
+
+def _require_no_networks(view: Reader, project: str) -> None:
+    """A network cannot be changed, so the setting would not hold for the previews that exist."""
+    if branches := [it.branch for it in view.find(Preview, project=project) if not it.is_removed]:
+        raise Conflict(
+            f"the isolation cannot change while {project} has previews: {join_names(branches)}",
+            remedy=f"remove each with `swarm -p {project} preview rm BRANCH`, and deploy it again afterwards",
+        )
 
 
 def _normalize_settings(settings: PreviewSettings) -> PreviewSettings:

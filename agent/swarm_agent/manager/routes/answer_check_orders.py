@@ -15,8 +15,9 @@ from swarm_agent.manager.feeds import Feed
 from swarm_agent.manager.orchestrator.answer_checks import is_being_checked
 from swarm_agent.manager.orchestrator.tasks import is_dirty
 from swarm_agent.manager.predicates import UpdatePhase, has_ended, is_live, update_state
+from swarm_agent.manager.previews.originals import must_accept_probes
 from swarm_agent.model.base import encode
-from swarm_agent.model.levels import V0_9
+from swarm_agent.model.levels import V0_9, V0_10
 from swarm_agent.model.objects import Node, Service, Task
 from swarm_agent.model.routing.answer_checks import (
     AnswerCheckOrder,
@@ -65,6 +66,7 @@ def _describe_check(view: Reader, service: Service, tasks: list[Task]) -> Answer
     )
     if (level := levels.current(view)) < V0_9:
         return order
+    order = replace(order, fails_at_400=level >= V0_10 and must_accept_probes(view, service))
     routes, old_routes = _list_routes(view, [service]), _list_routes(view, [recall_old_version(service)])
     return replace(order, old_probes=list_old_probes(service, level), routes=routes, old_routes=old_routes)
 

@@ -158,6 +158,8 @@ class AnswerCheckOrder(Object, frozen=True):
     old_routes: tuple[ProbeRoute, ...] = ()
     of_site: bool = False  # the tasks are `old` before the deployment, and `new` after it
     baseline: tuple[ProbeReply, ...] = ()  # the replies to `old_probes`, if they were recorded earlier
+    # From level 8 on:
+    fails_at_400: bool = False  # that status fails a probe, whatever an old version has answered
 
 
 class AnswerFindings(Object, frozen=True):

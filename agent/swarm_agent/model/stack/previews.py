@@ -29,6 +29,7 @@ class PreviewSettings(Object, frozen=True):
     memory: int = always(int)  # bytes for each service
     certificates: int = always(int)  # new names in a week
     allow: list[str] = always(list)  # as in a Grant
+    isolated: bool = False  # previews have only internal networks; from level 8 on
 
 
 class PreviewSetup(Stored, frozen=True):

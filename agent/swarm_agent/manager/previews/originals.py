@@ -1,0 +1,47 @@
+"""What a project's production and seed mean for its previews (pure). A preview's key cannot read these stacks."""
+
+from __future__ import annotations
+
+from swarm_agent.access.ownership import Owners, find_mounts
+from swarm_agent.access.previews import find_owner
+from swarm_agent.model.objects import Service
+from swarm_agent.model.routing.routes import routing
+from swarm_agent.model.service.depends_on import STACK
+from swarm_agent.model.specs import ServiceSpec
+from swarm_agent.model.stack.previews import PreviewSetup
+from swarm_agent.store.view import Reader
+from swarm_client.rules.preview_risks import is_queue
+
+from .seeding import list_sources
+
+
+def _list_specs(view: Reader, stack: str) -> list[ServiceSpec]:
+    """Return a stack's specs with those of its history, because a seed may be down."""
+    return [it for it in Owners(view).known_specs if stack and it.labels.get(STACK) == stack]
+
+
+def map_hosts(view: Reader, setup: PreviewSetup) -> dict[str, str]:
+    """Return the stack of each host name that production or the seed has."""
+    found: dict[str, str] = {}
+    for stack in (setup.settings.seed, setup.id):
+        for wanted in filter(None, (routing(it.labels) for it in _list_specs(view, stack))):
+            found.update(dict.fromkeys(wanted.hosts, stack))
+    return found
+
+
+def list_queues(view: Reader, seed: str) -> list[str]:
+    """Return the volumes that a preview gets from the seed, and that a server for queues mounts."""
+    servers = [it for it in _list_specs(view, seed) if is_queue(it.task_template.container.image)]
+    names = [it.name for it in list_sources(view, seed)] if servers else []
+    return sorted(name for name in names if any(find_mounts(server, name) for server in servers))
+
+
+def must_accept_probes(view: Reader, service: Service) -> bool:
+    """Return whether status 400 fails a service's probes, although it has no old version to compare with.
+
+    An application answers so to a host name that it does not know, and each preview has a new one. But some APIs
+    always do, and then production's service has passed its own check with doubts."""
+    if (preview := find_owner(view, service)) is None:
+        return False
+    original = view.by_name(Service, preview.project + service.spec.name.removeprefix(preview.id))
+    return original is None or original.answer_check is None or not original.answer_check.doubtful

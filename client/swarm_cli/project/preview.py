@@ -13,6 +13,7 @@ from swarm_client.api.answers import Json
 from swarm_client.api.errors import ClientError
 from swarm_client.api.waits import explain_wait
 from swarm_client.resources import previews
+from swarm_client.resources.preview_setups import change_setup
 from swarm_client.rules import preview_names as names
 from swarm_client.rules.values import SECOND, format_duration, format_size
 
@@ -29,6 +30,12 @@ def add_commands(commands: Commands) -> None:
     seeds = setting.add_mutually_exclusive_group()
     seeds.add_argument("--seed", metavar="STACK", help="new previews start with this stack's newest backups")
     seeds.add_argument("--no-seed", dest="seed", action="store_const", const="", help="new previews start empty")
+    networks = setting.add_mutually_exclusive_group()
+    for flag, is_isolated, summary in (
+        ("--isolated", True, "previews reach neither production nor any other outside network; use it with real data"),
+        ("--no-isolated", False, "previews reach outside networks, as at first"),
+    ):
+        networks.add_argument(flag, dest="isolated", action="store_const", const=is_isolated, help=summary)
     for name, value, summary in (
         ("limit", "NUMBER", "how many previews may exist"),
         ("lifetime", "DURATION", "how long a preview outlasts its last deployment"),
@@ -39,7 +46,7 @@ def add_commands(commands: Commands) -> None:
         setting.add_argument(f"--{name}", type=type(default), metavar=value, help=f"{summary} (at first: {default})")
     for flag, summary in (("--allow", "give previews this privilege"), ("--deny", "take it back")):
         setting.add_argument(flag, action="append", default=[], metavar="KIND=VALUE", help=summary)
-    add_format(add_verb(verbs, "ls", list_previews, "list the previews with their addresses and end dates"))
+    add_format(add_verb(verbs, "ls", list_previews, "list the previews with their health, addresses and end dates"))
     removing = add_verb(verbs, "rm", remove_preview, "remove a preview with its data")
     removing.add_argument("name", metavar="BRANCH")
     add_yes(removing)
@@ -54,18 +61,15 @@ def set_up(session: Session, options: argparse.Namespace, output: Output) -> Non
     swarm preview set shop --domain preview.example.com --seed shop-staging
     """
     project, given = options.name, previews.build_settings(vars(options))
-    caller.require_administrator(session.client, "`swarm preview set`")
     setup = previews.find_setup(session.client, project)
-    if setup is None and options.domain is None:
-        raise ClientError(f"previews are not set up for {project}", remedy="give them a domain with --domain")
-    before = setup["Settings"] if setup else previews.build_settings(previews.DEFAULTS)
-    for entry in (it for it in options.deny if it not in before["Allow"]):
-        raise ClientError(f"the previews do not have {entry}, but {', '.join(before['Allow']) or 'no privilege'}")
-    allow = [it for it in (*before["Allow"], *options.allow) if it not in options.deny]
-    stored = previews.store_setup(session.client, project, before | given | {"Allow": allow})
+    allowed = setup["Settings"]["Allow"] if setup else []
+    for entry in (it for it in options.deny if it not in allowed):
+        raise ClientError(f"the previews do not have {entry}, but {', '.join(allowed) or 'no privilege'}")
+    allow = [it for it in (*allowed, *options.allow) if it not in options.deny]
+    change = change_setup(session.client, project, given | {"Allow": allow})
     output.heading(f"Previews of {project} on {session.manager}")
-    output.diff(f"  {name:14}{text}" for name, text in _describe_settings(project, stored["Settings"]).items())
-    output.warn([*previews.describe_readers(project, stored), *stored["Warnings"]])
+    output.diff(f"  {name:14}{text}" for name, text in _describe_settings(project, change.settings).items())
+    output.warn([*change.advice, *change.obstacles])
 
 
 def _describe_settings(project: str, settings: Json) -> dict[str, str]:
@@ -74,6 +78,7 @@ def _describe_settings(project: str, settings: Json) -> dict[str, str]:
     return {
         "names": f"BRANCH.{settings['Domain']}",
         "seed": settings["Seed"] or "none; previews start without data",
+        "network": "isolated" if settings.get("Isolated") else "open to production and the internet",
         "limit": str(settings["Limit"]),
         "lifetime": f"{lifetime} after the last deployment",
         "memory": f"{format_size(settings['Memory'])} for each service",
@@ -100,11 +105,18 @@ def list_previews(session: Session, project_name: str | None, form: str, output:
     if form == "json":
         output.json(found)
     elif found:
-        rows = ((it["Project"], it["Branch"], it["Stack"], _describe_end(it), " ".join(it["URLs"])) for it in found)
-        output.table(("PROJECT", "BRANCH", "STACK", "ENDS", "URLS"), rows)
+        output.table(("PROJECT", "BRANCH", "STACK", "HEALTH", "ENDS", "URLS"), map(_make_row, found))
+        for preview in (it for it in found if it.get("Problem")):
+            output.aside(f"{preview['Branch']}: {preview['Problem']}")
     else:
         projects = ", ".join(it["Project"] for it in setups) or "no project"
         output.aside(f"There are no previews. They are set up for {projects}.")
+
+
+def _make_row(preview: Json) -> tuple[str, ...]:
+    health = preview.get("Health", "unknown")  # an older agent does not say
+    identity = preview["Project"], preview["Branch"], preview["Stack"]
+    return *identity, health, _describe_end(preview), " ".join(preview["URLs"])
 
 
 def _describe_end(preview: Json) -> str:

@@ -112,7 +112,7 @@ async def test_unchanged_files_give_a_confined_copy_whose_removal_leaves_nothing
     assert base64.b64decode(view.get(Secret, container.secrets[0].secret_id).spec.data) == b"of-previews"
     assert view.get(Network, web.task_template.networks[0].target).spec.name == "shop--a_back"
     assert db.task_template.container.mounts[0].source == "shop--a_orders"
-    assert [it.task_template.resources.limits.memory_bytes >> 20 for it in (web, db)] == [512, 64]
+    assert [it.task_template.resources.limits.memory_bytes >> 20 for it in (web, db)] == [1024, 64]
     assert web.labels["swarm.http.allow"] == "10.0.0.0/8"
     assert read_spec(shop, "shop--a_invoices").labels["swarm.job.cron"] == "@manual"
     [listed], [row] = json.loads(await ci("preview ls --json")), rows.list_rows(view)
@@ -152,7 +152,7 @@ async def test_an_administrator_cannot_write_past_the_rules(shop):
         ("Mode.Replicated.Replicas", 2),
         ("EndpointSpec.Ports", [{"TargetPort": 80}]),
         ("TaskTemplate.Resources.Limits.MemoryBytes", 0),
-        ("TaskTemplate.Resources.Limits.MemoryBytes", 2**30),
+        ("TaskTemplate.Resources.Limits.MemoryBytes", 2**31),
         ("TaskTemplate.Resources.Reservations", {"MemoryBytes": 2**25}),
         ("TaskTemplate.Networks", theirs["Networks"]),
         (f"{container}.Secrets", theirs["ContainerSpec"]["Secrets"]),
@@ -301,7 +301,7 @@ async def test_the_hosts_time_zone_needs_no_change_of_the_files(shop, ci):
 async def test_a_variable_with_productions_name_gives_a_warning(shop):
     environment = {"API": "https://${SITE:-shop.test}/v1", "FROM": "mail@shop.test", "CDN": "https://cdn.shop.test"}
     shop.write(1, labels=MAIN_ROUTE, environment=environment)
-    assert re.findall(r"(\w+) of web has production's name", await shop("deploy --preview a")) == ["API"]
+    assert "production's name shop.test is in API of web. " in await shop("deploy --preview a")
 
 
 async def test_a_new_preview_with_a_local_image_has_a_dry_run(shop):
@@ -327,7 +327,7 @@ async def test_a_new_seed_renames_no_volume_of_an_existing_preview(shop):
 async def test_a_lower_memory_limit_keeps_the_way_back(shop, ci):
     await ci("deploy --preview a")
     await shop("preview set shop --memory 256M")
-    for line, megabytes in (("deploy", 256), ("rollback --yes", 512)):
+    for line, megabytes in (("deploy", 256), ("rollback --yes", 1024)):
         await ci(f"{line} --preview a")
         assert read_spec(shop, "shop--a_web").task_template.resources.limits.memory_bytes >> 20 == megabytes
 

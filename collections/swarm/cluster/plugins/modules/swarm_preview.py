@@ -10,7 +10,8 @@ DOCUMENTATION = r"""
 module: swarm_preview
 short_description: Allow previews of a project
 description:
-  - Declares a project's settings for previews, as C(swarm preview set) does. An omitted option has its default.
+  - Declares a project's settings for previews, as C(swarm preview set) does. An omitted option has its default,
+    except for O(memory) and O(isolated), which stay as they are.
   - The option C(preview) of M(swarm.cluster.swarm_stack) deploys and removes the previews.
   - Their stored variables and access keys are those of the stack C(PROJECT-previews).
 version_added: 0.9.0
@@ -51,9 +52,14 @@ options:
     default: 7d
   memory:
     description:
-      - The memory limit of each service.
+      - The memory limit of each service. A new set-up has V(1G).
     type: str
-    default: 512M
+  isolated:
+    description:
+      - Whether previews are cut off from production and all other outside networks. Use it if the seed has real data.
+      - A new set-up is not isolated. A change fails while the project has previews.
+    type: bool
+    version_added: 0.10.0
   certificates:
     description:
       - New host names in seven days.
@@ -75,6 +81,7 @@ EXAMPLES = r"""
     project: shop
     domain: preview.example.com
     seed: shop-staging
+    isolated: true
 """
 
 RETURN = r"""
@@ -84,12 +91,23 @@ actions:
   elements: str
   returned: always
   sample: [set up previews of shop]
+missing_variables:
+  description: The names of the variables that production has, and that are not stored for the previews.
+  type: list
+  elements: str
+  returned: if O(state=present)
+  sample: [SECRET_KEY, SITE]
+  version_added: 0.10.0
 """
 
 from ansible_collections.swarm.cluster.plugins.module_utils.declare import Declaration, run_and_exit
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources import previews
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.preview_setups import (
+    SetupChange,
+    change_setup,
+)
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_module import SwarmModule
 
 
@@ -108,16 +126,17 @@ class ProjectPreviews(Declaration):
                 previews.remove_setup(self.client, project, self.check)
                 self.note(f"turned off previews of {project}", before, {})
             return
-        wanted = previews.build_settings(previews.DEFAULTS) | previews.build_settings(self.params)
-        stored = {"Settings": wanted, "Keys": [], "Warnings": []}
+        given = previews.build_settings({**self.params, "seed": self.params["seed"] or ""})
+        change = SetupChange({}, previews.build_settings(previews.DEFAULTS) | given, [], [], [])
         if has_cluster:
             self.wait_timeout = self.params["timeout"]
             self.wait_for_level()
-            stored = previews.store_setup(self.client, project, wanted, self.check)
-        self.warnings += stored["Warnings"]
-        if stored["Settings"] != before:
-            self.note(f"{'changed' if setup else 'set up'} previews of {project}", before, stored["Settings"])
-            self.warnings += previews.describe_readers(project, stored)
+            change = change_setup(self.client, project, given, self.check)
+        self.warnings += change.obstacles
+        self.always["missing_variables"] = change.missing_variables
+        if change.settings != before:
+            self.note(f"{'changed' if setup else 'set up'} previews of {project}", before, change.settings)
+            self.warnings += change.advice
 
 
 def main() -> None:
@@ -130,7 +149,8 @@ def main() -> None:
             "seed": {"type": "str"},
             "limit": {"type": "int", "default": previews.DEFAULTS["limit"]},
             "lifetime": {"type": "str", "default": previews.DEFAULTS["lifetime"]},
-            "memory": {"type": "str", "default": previews.DEFAULTS["memory"]},
+            "memory": {"type": "str"},
+            "isolated": {"type": "bool"},
             "certificates": {"type": "int", "default": previews.DEFAULTS["certificates"]},
             "allow": {"type": "list", "elements": "str", "default": []},
         },

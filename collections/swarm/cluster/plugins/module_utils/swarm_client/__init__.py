@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import importlib
 
-__all__ = ["ClientError", "Cluster", "Result", "connect"]  # pylint: disable=undefined-all-variable
+__all__ = ["ClientError", "Cluster", "PreviewSetup", "Result", "connect"]  # pylint: disable=undefined-all-variable
 
 
 def __getattr__(name: str) -> object:

@@ -21,6 +21,8 @@ from .deploy.run import Deployment, Outcome
 from .project.building import Building
 from .project.plan_text import format_origin, format_plan
 from .project.preparing import check_project_name, load_branch, load_project_with_variables, prepare_project
+from .resources.preview_setups import change_setup
+from .resources.previews import build_settings
 from .rules.findings import Consent
 from .rules.remedies import advise_commands
 from .transport import manager
@@ -39,6 +41,15 @@ class Result:
     urls: tuple[str, ...]
     warnings: tuple[str, ...]
     findings: tuple[dict[str, object], ...] = field(default=(), compare=False)
+
+
+@dataclass(frozen=True)
+class PreviewSetup:
+    """A project's set-up for previews. After a dry run, `changed` says whether a real run would change it."""
+
+    changed: bool
+    missing_variables: tuple[str, ...]
+    warnings: tuple[str, ...]
 
 
 @contextlib.contextmanager
@@ -84,15 +95,13 @@ class Cluster:
     ) -> Result:
         """Build and deploy the Compose project in `folder` as `swarm deploy` does, and wait until it runs.
         `timeout` is in seconds. Raises ClientError."""
-        if self._is_closed:
-            raise ClientError("the connection is closed", remedy="deploy inside the `with` block")
+        self._require_open()
         _check_texts(folder=_convert_path(folder), name=name, preview=preview)
         switches = {"prune": prune, "dry_run": dry_run, "allow_database_change": allow_database_change}
         switches |= {"allow_empty": allow_empty, "allow_older": allow_older, "allow_local": allow_local}
         switches |= {"with_registry_auth": with_registry_auth}
         _check_options(timeout, **switches)
-        if not isinstance(allow, (list, tuple)) or not all(isinstance(it, str) for it in allow):
-            raise ClientError("allow must be a list of strings")
+        _check_allow(allow)
         given = {**switches, "timeout": timeout, "allow": allow}
         start = os.path.normpath(os.path.join(find_working_folder(), folder))
         client, findings, outcome = self._manager.client, Findings(), Outcome()
@@ -132,6 +141,48 @@ class Cluster:
         urls = tuple(route["url"] for route in outcome.urls)
         return Result(desired.name, changed, urls, warnings, tuple(it.to_dict() for it in outcome.findings))
 
+    def set_up_previews(
+        self,
+        project: str,
+        *,
+        domain: str | None = None,
+        seed: str | None = None,
+        isolated: bool | None = None,
+        limit: int | None = None,
+        lifetime: str | None = None,
+        memory: str | None = None,
+        certificates: int | None = None,
+        allow: Sequence[str] | None = None,
+        dry_run: bool = False,
+    ) -> PreviewSetup:
+        """Change a project's settings for previews as `swarm preview set` does. A setting that is None stays as it is,
+        and the seed "" is none. Raises ClientError."""
+        self._require_open()
+        texts = {"domain": domain, "lifetime": lifetime, "memory": memory}
+        numbers = {"limit": limit, "certificates": certificates}
+        _check_texts(project=project or "", seed=None if seed == "" else seed, **texts)
+        _check_switches(dry_run=dry_run, isolated=False if isolated is None else isolated)
+        _check_allow(() if allow is None else allow)
+        for name, number in numbers.items():
+            if isinstance(number, bool) or not isinstance(number, (int, type(None))):
+                raise ClientError(f"{name} must be a whole number")
+        try:
+            with advise_commands():
+                given = build_settings({**texts, **numbers, "seed": seed, "isolated": isolated, "allow": allow})
+                change = change_setup(self._manager.client, project, given, dry_run)
+        except ValueError as error:
+            raise ClientError(str(error)) from None
+        except ApiError as error:
+            raise ClientError(error.text) from error
+        warnings = (*change.advice, *change.obstacles)
+        for text in warnings:
+            log.warning("%s", text)
+        return PreviewSetup(change.settings != change.before, tuple(change.missing_variables), warnings)
+
+    def _require_open(self) -> None:
+        if self._is_closed:
+            raise ClientError("the connection is closed", remedy="use it inside the `with` block")
+
 
 def _convert_path(path: object) -> object:
     """Prepare a required path for `_check_texts`."""
@@ -148,9 +199,19 @@ def _check_texts(**arguments: object) -> None:
 
 
 def _check_options(timeout: object, **switches: object) -> None:
-    """Check the timeout and the types of the switches. The string "false" would count as true."""
+    """Check the timeout and the types of the switches."""
     if not isinstance(timeout, int) or timeout <= 0:
         raise ClientError("timeout must be a whole number of seconds above 0")
+    _check_switches(**switches)
+
+
+def _check_allow(allow: object) -> None:
+    if not isinstance(allow, (list, tuple)) or not all(isinstance(it, str) for it in allow):
+        raise ClientError("allow must be a list of strings")
+
+
+def _check_switches(**switches: object) -> None:
+    """Check the types of the switches. The string "false" would count as true."""
     for name, value in switches.items():
         if not isinstance(value, bool):
             raise ClientError(f"{name} must be True or False")

@@ -50,7 +50,8 @@ def load_preview(
             findings.warnings.append(f"{name} names {unknown}, which this preview lacks; it gets the main URL instead")
     asked = {blank["name"] for blank in findings.blanks}
     asked.update(name for _key, it in project.document["services"].items() for name in _list_unset(it["environment"]))
-    if ignored := sorted(asked.intersection(request.variables).difference(project.request.variables)):
+    required = {blank["name"] for blank in findings.blanks if blank["default"] is None and not blank["entry"]}
+    if ignored := sorted((required | asked.intersection(request.variables)).difference(project.request.variables)):
         findings.warnings.append(f"the preview does not get {', '.join(ignored)}. {advise_variables(target)}")
     services = dict(project.document["services"].items())
     hosts = _map_hosts(services, target["host"])
@@ -59,18 +60,19 @@ def load_preview(
             "no service has a route, so the preview has no URL. Give one the label swarm.http.host, or use "
             "`swarm forward --preview BRANCH`."
         )
-    findings.warnings += _warn_of_production_names(services, hosts)
+    replaced = {host: target["project"] for host, own_host in hosts.items() if host != own_host}
     environment = own | _list_service_urls(services, hosts)
     for name, service in services.items():
         confined = _confine_service(name, service, target, hosts)
         services[name] = _edit(confined, environment=_edit(service["environment"], **environment))
     document = _edit(project.document, services=services, **_own_objects(project.document, target))
+    isolation = ["The preview is isolated: its services reach only each other."] if target["is_isolated"] else []
     return replace(
         project,
         document=document,
-        notes=[*project.notes, *_describe_omissions(project.document, document)],
+        notes=[*project.notes, *_describe_omissions(project.document, document), *isolation],
         triggers={},
-        preview=target,
+        preview={**target, "original_hosts": replaced | target["original_hosts"]},
     )
 
 
@@ -115,17 +117,6 @@ def _describe_omissions(declared: Node, confined: Node) -> list[str]:
         if words := [*filter(asked.get, asked), *sorted(dropped)]:
             parts.append(f"{', '.join(words)} of {name}")
     return [f"The preview leaves out: {'; '.join(parts)}."] if parts else []
-
-
-def _warn_of_production_names(services: Mapping[str, Node], hosts: Mapping[str, str]) -> list[str]:
-    """Return a warning for each variable that leads to a host name which the preview has replaced."""
-    replaced = {host for host, own in hosts.items() if host != own}
-    return [
-        f"{variable} of {name} has production's name {host}; use ${{SWARM_PREVIEW_URL}} or ${{SWARM_PREVIEW_HOST}}"
-        for name, service in services.items()
-        for variable, node in service["environment"].items()
-        for host in sorted(replaced.intersection(re.findall(r"[\w.@-]+", node.value or "")))
-    ]
 
 
 def _list_unset(environment: Node) -> list[str]:
@@ -176,9 +167,13 @@ def _own_objects(document: Node, target: PreviewTarget) -> dict[str, dict[str, N
         if other_declared != declared:
             raise entry.make_error(f"the volumes {other_key} and {key} would both become {own}; rename one of them")
     networks = {}
-    for key, entry in document["networks"].items():
+    declared_networks = dict(document["networks"].items())
+    forced = {"internal": True} if target["is_isolated"] else {}
+    if forced:
+        declared_networks.setdefault("default", document["networks"]["default"])
+    for key, entry in declared_networks.items():
         options = {name: node for name, node in entry["driver_opts"].items() if name == "encrypted"}
-        networks[key] = _edit(entry, "external", "name", "attachable", "ipam", driver_opts=options)
+        networks[key] = _edit(entry, "external", "name", "attachable", "ipam", driver_opts=options, **forced)
     found = {"volumes": volumes, "networks": networks}
     for kind in ("secrets", "configs"):
         found[kind] = {key: it if it["external"] else _edit(it, "name") for key, it in document[kind].items()}
@@ -205,6 +200,8 @@ def _confine_service(name: str, service: Node, target: PreviewTarget, hosts: Map
     )
     if service["build"].value is not None and not service["image"]:  # the name by which other builds know it
         service = _edit(service, image=f"{target['project']}-{name}".lower())
+    if target["is_isolated"] and service.get("network_mode") == "bridge":  # the default network takes its place
+        service = _edit(service, "network_mode")
     plain_labels = _confine_labels(service["labels"], hosts)
     service = _edit(service, volumes=[it for it in service["volumes"] if it.get("source") != _ZONE_FILE])
     return _edit(service, *_DROPPED_KEYS, deploy=deploy, labels=plain_labels, oom_score_adj=names.OOM_SCORE)

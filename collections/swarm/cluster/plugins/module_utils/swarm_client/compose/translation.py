@@ -9,7 +9,7 @@ from typing import Any
 from ..deploy.desired import Recipe, Step, VariableFacts
 from ..resources.service_values import image_name
 from ..resources.stack_variables import digest_variables
-from . import stored
+from . import preview_warnings, stored
 from .builds import Build, choose_image_name, include_base_digests, translate_build
 from .differences import list_differences
 from .folder_kinds import Recall, recall_nothing
@@ -48,7 +48,11 @@ def translate_project(project: Project, recall: Recall = recall_nothing) -> Tran
     if project.preview and not project.preview["exists"]:  # an access key may not ask about its stack yet
         recall = recall_nothing
     with stored.mask_stored_values(project.request, project.findings):
-        return _translate_unmasked_project(project, recall)
+        found = _translate_unmasked_project(project, recall)
+    if project.preview:  # a mask would hide production's name just where the previews have stored it
+        builds = found.builds.values()
+        project.findings.warnings += preview_warnings.list_warnings(project, project.preview, found.contents, builds)
+    return found
 
 
 def _translate_unmasked_project(project: Project, recall: Recall) -> Translation:

@@ -63,6 +63,8 @@ def check_plan(review: Review, consent: Consent, warnings: list[str]) -> None:
     variables.review_variables(desired, plan)
     for finding in _run_checks(review):  # a later check sees the earlier findings
         plan.findings.append(finding)
+    if desired.preview:
+        plan.findings = [previews.excuse_own_loss(it) for it in plan.findings]
     if not plan.errors:
         plan.findings += _run_cluster_checks(review)
     elif _uses_key(review):
@@ -105,7 +107,8 @@ def _run_checks(review: Review) -> Iterator[Finding]:
         return
     if state.manager:
         yield from databases.check_databases(review.services, state, plan, desired.prefix_place)
-    yield from previews.check_preview(desired, options) if desired.preview else ()
+    if desired.preview:
+        yield from (*previews.check_preview(desired, options), *previews.check_empty_secrets(desired, plan))
     yield from ancestry.check_ancestry(state, plan, options.origin, may_diverge=bool(desired.preview))
     yield from emptied.check_emptied(desired, state, plan, options.origin)
     yield from check_first_imports(state, plan)

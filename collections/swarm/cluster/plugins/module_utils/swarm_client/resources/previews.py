@@ -1,4 +1,4 @@
-"""Sets up, lists and removes previews. `swarm preview` and the modules share this. The functions raise ClientError."""
+"""Finds, lists and removes previews. `swarm preview` and the modules share this. The functions raise ClientError."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from .volumes import require_release
 
 PATH, SETUPS = "/swarm-agent/v1/previews", "/swarm-agent/v1/preview-setups"
 LEVEL = 7
-DEFAULTS: Json = {"seed": "", "limit": 5, "lifetime": "7d", "memory": "512M", "certificates": 20, "allow": []}
+DEFAULTS: Json = {"seed": "", "limit": 5, "lifetime": "7d", "memory": "1G", "certificates": 20, "allow": []}
 
 
 class PreviewTarget(TypedDict):
@@ -30,6 +30,9 @@ class PreviewTarget(TypedDict):
     seed: str
     memory: int
     exists: bool  # when the deployment began
+    is_isolated: bool
+    original_hosts: dict[str, str]  # the stack of each host name of production and of the seed
+    queues: list[str]  # the seed's volumes with queues, until the preview has its data
 
 
 def make_request(target: PreviewTarget, services: Iterable[Json]) -> Json:
@@ -90,14 +93,18 @@ def choose_target(setup: Json, branch: str) -> PreviewTarget:
     project, settings = setup["Project"], setup["Settings"]
     stack = names.name_stack(project, branch)
     found = next((it for it in setup["Previews"] if it["Stack"] == stack and not it["IsRemoved"]), None)
+    is_seeded = found is not None and found["IsSeeded"]
     return PreviewTarget(
         project=project,
         branch=branch,
         stack=stack,
         host=found["Host"] if found else f"{names.shorten_branch(project, branch)}.{settings['Domain']}",
-        seed=found["Seed"] if found and found["IsSeeded"] else settings["Seed"],
+        seed=found["Seed"] if found and is_seeded else settings["Seed"],
         memory=settings["Memory"],
         exists=found is not None,
+        is_isolated=settings.get("Isolated", False),
+        original_hosts=setup.get("OriginalHosts", {}),  # an older agent names neither
+        queues=[] if is_seeded else setup.get("SeedQueues", []),
     )
 
 
@@ -116,7 +123,7 @@ def redirect_advice(text: str, target: PreviewTarget) -> str:
 
 def build_settings(given: Mapping[str, Any]) -> Json:
     """Return the API's settings for the options that are not None. Raises ValueError."""
-    settings = {name.title(): given[name] for name in ("domain", *DEFAULTS) if given.get(name) is not None}
+    settings = {name.title(): given[name] for name in ("domain", "isolated", *DEFAULTS) if given.get(name) is not None}
     if "Lifetime" in settings:
         settings["Lifetime"] = duration(settings["Lifetime"]) // SECOND
     if "Memory" in settings:
@@ -124,20 +131,13 @@ def build_settings(given: Mapping[str, Any]) -> Json:
     return settings
 
 
-def store_setup(client: Client, project: str, settings: Json, dry_run: bool = False) -> Json:
-    """Replace a project's settings. Return the stored Settings, the access Keys for its previews, and Warnings."""
-    require_release(client, LEVEL, "a preview")
-    return dict(client.call("POST", join_path(SETUPS, project), {"dry-run": dry_run}, settings))
-
-
-def describe_readers(project: str, stored: Json) -> list[str]:
-    """Return who can read the seed's data. `stored` is the result of `store_setup`."""
-    seed, keys = stored["Settings"]["Seed"], ", ".join(stored["Keys"]) or "none yet"
-    text = (
-        f"the data of {seed} can be read by the access keys for {names.name_set(project)} ({keys}), by whoever can "
-        "push a branch that they deploy, and by the visitors of a preview as far as its code lets them"
-    )
-    return [text] if seed else []
+def warn_of_queues(project: str, volumes: Iterable[str]) -> list[str]:
+    """Return a warning for each of the seed's volumes with a queue, for previews that are not isolated."""
+    return [
+        f"the seed's volume {name} may hold a queue, whose waiting jobs a preview runs again. Stop backing it up, or "
+        f"use `swarm preview set {project} --isolated`."
+        for name in volumes
+    ]
 
 
 def remove_setup(client: Client, project: str, dry_run: bool = False) -> None:

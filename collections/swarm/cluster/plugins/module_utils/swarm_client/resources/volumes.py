@@ -12,7 +12,7 @@ LABEL = "swarm.volumes"
 MANAGED, SHARED, LOCAL, ABANDON = "managed", "shared", "local", "abandon"
 PATH = "/swarm-agent/v1/volumes"
 LEVEL = 3
-_RELEASES = {4: "0.6", 5: "0.7", 6: "0.8", 7: "0.9"}  # the first of each feature level
+_RELEASES = {4: "0.6", 5: "0.7", 6: "0.8", 7: "0.9", 8: "0.10"}  # the first of each feature level
 PASSING = ("searching", "arriving", "moving")
 """States that end without a user's help."""
 

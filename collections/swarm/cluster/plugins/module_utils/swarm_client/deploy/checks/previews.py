@@ -1,17 +1,52 @@
-"""The checks of a preview that only the deploying machine can make. No I/O."""
+"""The checks of a preview that only the deploying machine can make, and those that it is spared. No I/O."""
 
 from __future__ import annotations
 
+import base64
 from collections.abc import Iterator
+from dataclasses import replace
 
 from ...resources.inputs import CHECKOUT
 from ...rules.findings import Finding, Kind, Severity
-from ..changes import INVALID
-from ..desired import LOCAL, Desired, Options
+from ...rules.preview_risks import is_signing_key
+from ..changes import INVALID, Plan
+from ..data.gaps import NEW_VOLUME
+from ..data.writes import WRITES
+from ..desired import EMPTY, LOCAL, Desired, Options
+from .ancestry import OLDER
+from .databases import COLLATION
+from .emptied import EMPTIED
+from .uploads import DELETE
 
 UNTRACKED = Kind(
     "untracked", Severity.CONSENT, "the file", "A preview would get an env file, secret or mounted file that git lacks."
 )
+_OWN_LOSSES = (OLDER, NEW_VOLUME, WRITES, DELETE, COLLATION)
+"""These put only the preview's own code or data at risk, which a removal and a deployment bring back."""
+
+
+def excuse_own_loss(finding: Finding) -> Finding:
+    """Return a preview's finding as a warning if it protects only the preview. No workflow passes a flag for it."""
+    is_own_loss = finding.kind in _OWN_LOSSES and finding.severity is Severity.CONSENT
+    return replace(finding, remedy="").to_warning() if is_own_loss else finding
+
+
+def check_empty_secrets(desired: Desired, plan: Plan) -> Iterator[Finding]:
+    """Yield the secrets that a preview gets empty. With an empty signing key, a visitor could sign in as a user of the
+    seed. The checks of emptied.py compare a deployed service, so only a new one counts here."""
+    required = {it["name"] for it in desired.variables.get("blanks", []) if it["default"] is None}
+    new = {short for short, change in plan.services.items() if change.current is None}
+    for use in (it for it in desired.variables.get("uses", []) if it["name"] in required and it["service"] in new):
+        name, variable = use["name"], use["part"].removeprefix("variable ")
+        if is_signing_key(variable):
+            fact = (
+                f"{name} is empty or not set, and with an empty {variable} visitors may be able to sign in as anybody"
+            )
+            yield Finding(EMPTIED, name, fact, f"Store a value for the previews with `swarm env set {name}`.")
+    for key in desired.secrets:
+        content = desired.contents.get(f"secrets/{key}")  # an external one has none
+        if content is not None and base64.b64decode(content).strip() in (b"", EMPTY):
+            yield Finding(EMPTIED, key, f"{desired.places[f'secrets/{key}']}: secret {key} is empty").to_warning()
 
 
 def check_preview(desired: Desired, options: Options) -> Iterator[Finding]:

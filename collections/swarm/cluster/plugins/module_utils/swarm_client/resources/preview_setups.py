@@ -1,0 +1,88 @@
+"""Changes a project's settings for previews. `swarm preview set`, swarm_preview and the Python API share this."""
+
+from __future__ import annotations
+
+import shlex
+from dataclasses import dataclass
+
+from ..api import caller
+from ..api.answers import Json
+from ..api.client import Client, join_path
+from ..api.errors import ClientError
+from ..rules.preview_names import name_set
+from . import history, inputs
+from .previews import DEFAULTS, LEVEL, SETUPS, build_settings, find_setup, warn_of_queues
+from .stack_variables import Variables, read_variables
+from .volumes import require_release
+
+ISOLATION_LEVEL = 8
+
+
+@dataclass(frozen=True)
+class SetupChange:
+    """The settings are the API's, and `before` is empty for a new set-up."""
+
+    before: Json
+    settings: Json
+    obstacles: list[str]  # why no preview can be created yet
+    advice: list[str]  # on the seed's data, and on the variables
+    missing_variables: list[str]  # production has them, and the previews do not
+
+
+def change_setup(client: Client, project: str, given: Json, dry_run: bool = False) -> SetupChange:
+    """Store the given settings. The others stay as they are, or begin with their defaults. Raises ClientError."""
+    require_release(client, LEVEL, "a preview")
+    caller.require_administrator(client, "`swarm preview set`")
+    setup = find_setup(client, project)
+    if setup is None and "Domain" not in given:
+        raise ClientError(f"previews are not set up for {project}", remedy="give them a domain with --domain")
+    before = setup["Settings"] if setup else {}
+    wanted = build_settings(DEFAULTS) | before | given
+    if wanted.get("Isolated"):  # an older agent would ignore the setting
+        require_release(client, ISOLATION_LEVEL, "an isolated preview")
+    stored = client.call("POST", join_path(SETUPS, project), {"dry-run": dry_run}, wanted)
+    of_production = read_variables(client, project)
+    known = {*of_production, *_list_deployed_variables(client, project)}
+    missing = sorted(known - read_variables(client, name_set(project)).keys())
+    advice = [*_advise_on_seed(project, stored), *_advise_on_variables(project, missing, of_production, stored)]
+    return SetupChange(before, stored["Settings"], stored["Warnings"], advice, missing)
+
+
+def _list_deployed_variables(client: Client, stack: str) -> list[str]:
+    """Return the variables that a stack's last deployment has had, but not from a file that git tracks."""
+    sources = history.find_last_success(history.read_history(client, stack, LEVEL)).inputs.sources
+    given = [name for name, source in sources.items() if source not in (inputs.PROJECT, inputs.NOWHERE)]
+    names = [inputs.split_entry(name)[0] for name in given]
+    return [name for name in names if name.isidentifier() and not name.startswith("COMPOSE_")]
+
+
+def _advise_on_seed(project: str, stored: Json) -> list[str]:
+    seed, keys = stored["Settings"]["Seed"], ", ".join(stored["Keys"]) or "none yet"
+    if not seed:
+        return []
+    readers = (
+        f"the data of {seed} can be read by the access keys for {name_set(project)} ({keys}), by whoever can "
+        "push a branch that they deploy, and by the visitors of a preview as far as its code lets them"
+    )
+    if stored["Settings"].get("Isolated"):
+        return [readers]
+    outside = (
+        f"a preview can reach production, mail servers and the internet. If {seed} has real data, cut the previews "
+        f"off with `swarm preview set {project} --isolated` (isolated in Ansible and Python)."
+    )
+    return [readers, outside, *warn_of_queues(project, stored.get("SeedQueues", ()))]
+
+
+def _advise_on_variables(project: str, missing: list[str], of_production: Variables, stored: Json) -> list[str]:
+    if not missing:
+        return []
+    command = f"swarm -p {name_set(project)} env set"
+    text = f"production has variables that the previews lack: {', '.join(missing)}. "
+    text += f"Store values of their own for those that they need, with `{command} NAME`."
+    hosts = [host for host, stack in stored.get("OriginalHosts", {}).items() if stack == project]
+    main = min(hosts, key=len, default="")
+    own = {main: "${SWARM_PREVIEW_HOST}", f"https://{main}": "${SWARM_PREVIEW_URL}"} if main else {}
+    values = {name: of_production[name].value for name in missing if name in of_production}
+    if settings := [shlex.quote(f"{name}={own[value]}") for name, value in values.items() if value in own]:
+        text += f" For the site's address, run `{command} {' '.join(settings)}`."
+    return [text]

@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 from swarm_agent.access.ownership import Owners, find_mounts
-from swarm_agent.access.previews import find_owner
-from swarm_agent.model.objects import Service
 from swarm_agent.model.routing.routes import routing
 from swarm_agent.model.service.depends_on import STACK
 from swarm_agent.model.specs import ServiceSpec
@@ -34,14 +32,3 @@ def list_queues(view: Reader, seed: str) -> list[str]:
     servers = [it for it in _list_specs(view, seed) if is_queue(it.task_template.container.image)]
     names = [it.name for it in list_sources(view, seed)] if servers else []
     return sorted(name for name in names if any(find_mounts(server, name) for server in servers))
-
-
-def must_accept_probes(view: Reader, service: Service) -> bool:
-    """Return whether status 400 fails a service's probes, although it has no old version to compare with.
-
-    An application answers so to a host name that it does not know, and each preview has a new one. But some APIs
-    always do, and then production's service has passed its own check with doubts."""
-    if (preview := find_owner(view, service)) is None:
-        return False
-    original = view.by_name(Service, preview.project + service.spec.name.removeprefix(preview.id))
-    return original is None or original.answer_check is None or not original.answer_check.doubtful

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 
 from msgspec.structs import replace
 
+from swarm_agent.access.previews import find_owner
 from swarm_agent.manager import history
 from swarm_agent.manager.control import levels
 from swarm_agent.manager.control.route_versions import find_served
@@ -15,7 +16,6 @@ from swarm_agent.manager.feeds import Feed
 from swarm_agent.manager.orchestrator.answer_checks import is_being_checked
 from swarm_agent.manager.orchestrator.tasks import is_dirty
 from swarm_agent.manager.predicates import UpdatePhase, has_ended, is_live, update_state
-from swarm_agent.manager.previews.originals import must_accept_probes
 from swarm_agent.model.base import encode
 from swarm_agent.model.levels import V0_9, V0_10
 from swarm_agent.model.objects import Node, Service, Task
@@ -66,9 +66,20 @@ def _describe_check(view: Reader, service: Service, tasks: list[Task]) -> Answer
     )
     if (level := levels.current(view)) < V0_9:
         return order
-    order = replace(order, fails_at_400=level >= V0_10 and must_accept_probes(view, service))
+    order = replace(order, fails_at_400=level >= V0_10 and _must_accept_probes(view, service))
     routes, old_routes = _list_routes(view, [service]), _list_routes(view, [recall_old_version(service)])
     return replace(order, old_probes=list_old_probes(service, level), routes=routes, old_routes=old_routes)
+
+
+def _must_accept_probes(view: Reader, service: Service) -> bool:
+    """Return whether status 400 fails a service's probes, although it has no old version to compare with.
+
+    An application answers so to a host name that it does not know, and each preview has a new one. But some APIs
+    always do, and then production's service has passed its own check with doubts."""
+    if (preview := find_owner(view, service)) is None:
+        return False
+    original = view.by_name(Service, preview.project + service.spec.name.removeprefix(preview.id))
+    return original is None or original.answer_check is None or not original.answer_check.doubtful
 
 
 def _list_routes(view: Reader, services: Sequence[Service]) -> tuple[ProbeRoute, ...]:

@@ -78,15 +78,14 @@ def _read_sent_files(project: Project, builds: Iterable[Build]) -> Texts:
     """Yield the small files of mounted folders, and each build's Dockerfile and env files.
 
     Source code is left out: it names production in too many harmless places."""
-    for context in filter(None, (it.context for it in builds)):
+    for context in (it.context for it in builds if it.context is not None):
         if isinstance(context, Content):
             files = {os.path.join(context.folder, path): text for path, text in read_settings_files(context)}
         else:
             paths = [Path(part.folder, path) for part in context.parts for path in part.paths if is_env_name(path)]
             files = {str(path): _read_small_file(path) for path in paths if path.suffix not in (".example", ".sample")}
-            files[context.recipe_file or os.path.join(project.request.folder, "Dockerfile")] = decode_text(
-                context.recipe
-            )
+            dockerfile = context.recipe_file or os.path.join(project.request.folder, "dockerfile_inline")
+            files[dockerfile] = decode_text(context.recipe)
         for path, text in files.items():
             yield os.path.relpath(path, project.request.folder), text
 

@@ -133,6 +133,14 @@ def test_bad_answers_fail_a_first_deployment_with_the_log_of_the_running_task(st
         stage.deploy(web=lambda _age: make_scene(make_task("new"), check=BAD))
 
 
+def test_a_job_that_waits_for_a_badly_answering_service_does_not_delay_the_failure(stage):
+    with pytest.raises(ClientError, match="does not work: / answered 500"):
+        stage.deploy(
+            {"report": {"web": READY}}, web=lambda _age: make_scene(make_task("new"), check=BAD), report=run_well
+        )
+    assert stage.now < 30 and "report" not in stage.sent
+
+
 def test_bad_answers_may_end_when_another_service_has_started(stage):
     rollout = stage.deploy(
         {"setup": {"web": "healthy"}},

@@ -314,10 +314,11 @@ class Rollout:
 
     def _judge_answers(self) -> None:
         """Fail the services that still answer badly when nothing else is left to wait for."""
-        is_last = all(status.state == READY or status.answers_badly for status in self.statuses.values())
+        active = [it for short, it in self.statuses.items() if short in self._watches or self._may_begin(short)]
+        is_last = all(status.state == READY or status.answers_badly for status in active)
         suspects = [short for short, status in self.statuses.items() if status.answers_badly and is_last]
         waited = self._recovery.measure(suspects, self._observed_at)
-        created = [short for short, change in self._due.items() if not change.current]
+        created = [short for short, change in self._due.items() if not change.current and short in self.services]
         for short in suspects:
             status = self.statuses[short]
             slow = [it for it in created if it not in suspects and progress.may_set_up_data(self.services[it])]

@@ -6,6 +6,7 @@ docs/how-to/previews.md. The tests continue one story.
 
 import json
 import re
+import shlex
 import shutil
 from contextlib import closing
 from types import SimpleNamespace
@@ -27,6 +28,17 @@ pytestmark = [pytest.mark.lab(count=2), pytest.mark.story, pytest.mark.timeout(1
 GITHUB, GITLAB = re.findall(r"```yaml\n(.*?)```", (ROOT / "docs/how-to/previews.md").read_text(), re.DOTALL)
 DROPPING = "feature/Über_long-name"
 API = "/swarm-agent/v1"
+REACH = """
+import socket, sys
+for target in sys.argv[1:]:
+    try:
+        socket.create_connection(target.split(":"), 3)
+    except ConnectionRefusedError:  # an answer too
+        pass
+    except OSError:
+        continue
+    print(target)
+"""
 
 
 @pytest.fixture(scope="module")
@@ -87,6 +99,14 @@ def take_stock(lab):
     return found
 
 
+def find_reached(story, branch):
+    """Return what a one-off run reaches: its own services, the lab's neighbour, and production's router."""
+    targets = {"db:5432": "own", "db.cloud.test:80": "name", "10.0.1.10:80": "neighbour"}
+    targets[f"{story.admin.manager.address}:443"] = "production"
+    command = shlex.join(["swarm", "run", "--preview", branch, "web", "python", "-c", REACH, *targets])
+    return [targets[line] for line in story.ci.type(command).splitlines()]
+
+
 def test_a_branch_shows_its_own_code_and_the_seeds_rows(story):
     story.ci.type("""sed -i 's/^TITLE = .*/TITLE = "One"/' app/web.py""")
     story.ci.type(yaml.safe_load(GITHUB)["jobs"]["preview"]["steps"][2]["run"].splitlines()[0])
@@ -95,6 +115,7 @@ def test_a_branch_shows_its_own_code_and_the_seeds_rows(story):
     assert (route["URL"], page.lines) == ("https://mr-1.preview.test/", ["One", "- seeded row"])
     assert "noindex" in page.headers["X-Robots-Tag"]
     assert story.ci.type("swarm run --preview mr-1 web cat /run/secrets/db_password") == "of-staging"
+    assert find_reached(story, "mr-1") == ["own", "name", "neighbour", "production"]
     for stack in ("notes", "notes-staging"):
         assert f"not for {stack}" in story.ci.type(f"swarm -p {stack} ps", code=1)
 
@@ -136,6 +157,14 @@ def test_removal_and_expiry_leave_nothing_also_on_a_host_that_was_off(lab, story
         return True
 
     eventually(is_as_before, 240, 5)
+
+
+def test_an_isolated_preview_is_served_and_reaches_only_itself(story):
+    story.admin.type("swarm preview set notes --isolated --lifetime 1d")
+    story.ci.deploy("--preview", "shut")
+    assert story.visit("https://shut.preview.test/").lines == ["Two", "- seeded row"]
+    assert find_reached(story, "shut") == ["own"]
+    assert " healthy " in story.ci.type("swarm preview ls")
 
 
 def test_production_has_lost_no_request_and_no_row(lab, story):

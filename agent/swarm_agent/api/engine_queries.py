@@ -15,11 +15,11 @@ import aiohttp
 
 from swarm_agent.network.plan.names import NETWORK_LABEL
 from swarm_agent.node.cluster_node import ClusterNode
-from swarm_agent.system.engine import ANSWER_SECONDS, Connect, EngineError, EngineHttp
+from swarm_agent.system.engine import ANSWER_SECONDS, Connect, EngineError, EngineGone, EngineHttp
 
 from .message import Response
 from .stand_ins import StandIns
-from .versions import NEWEST, OLDEST, ApiVersion, parse_version, raise_version, show, split_version
+from .versions import NEWEST, OLDEST, ApiVersion, check_version, parse_version, raise_version, show, split_version
 
 INFO_TTL = 1.0
 """Seconds for which an /info response is cached. Changes through the engine's own socket show up this late."""
@@ -58,6 +58,7 @@ class EngineClient(EngineHttp):
         self.is_silent: Callable[[], bool] = lambda: False  # whether the engine fails its check
         self._infos: dict[ApiVersion, tuple[float, dict[str, Any]]] = {}  # each with the time of its request
         self._spoken: dict[ApiVersion, tuple[float, ApiVersion]] = {}  # for each asked version, with its expiry
+        self._has_failed_ping = False
         self._changing = 0  # requests in progress that may change /info
 
     @contextlib.asynccontextmanager
@@ -119,7 +120,20 @@ class EngineClient(EngineHttp):
 
     async def ping(self) -> Response:
         """Raises EngineGone."""
-        return await self.call("GET", "/_ping", timeout=PING_SECONDS)
+        try:
+            reply = await self.call("GET", "/_ping", timeout=PING_SECONDS)
+        except EngineGone:
+            self._has_failed_ping = True
+            raise
+        self._has_failed_ping = False
+        return reply
+
+    def accept_version(self, asked: ApiVersion | None) -> ApiVersion:
+        """Return the API version of a client's request. Raises BadRequest.
+
+        After a failed ping, the docker CLI 29 uses its own newest version. The cluster's calls must still work."""
+        newest = max(asked, self.version) if asked is not None and self._has_failed_ping else self.version
+        return check_version(asked, newest)
 
     async def own_networks(self) -> list[EngineNetwork]:
         """The engine's networks, without the bridges of overlays. Raises EngineError."""

@@ -30,7 +30,7 @@ from .own_disks import make_room_for_request
 from .proxy import splice
 from .remote import RemoteContainers, RemoteTarget
 from .serving import SocketServer, status_of
-from .versions import ApiVersion, check_version, split_version
+from .versions import ApiVersion, split_version
 
 USER = "x-swarm-user"
 """Header that names the end user for the audit log. Set by programs that act for a user, such as the web page."""
@@ -103,7 +103,7 @@ class FrontDoor(SocketServer):
     ) -> Response | Stream | Upgrade:
         """Handle a request at API version `asked` (None: the newest). Failures become error responses."""
         try:
-            version = check_version(asked, self._engine.version)
+            version = self._engine.accept_version(asked)
             request = replace(request, version=version, has_all_fields=asked is None)
             context = LocalContext(request, term, self._node, self._engine, upload)
             if handler is calls.ask_cluster:

@@ -73,6 +73,13 @@ async def test_without_an_engine_ping_fails_but_has_its_headers(tmp_path: Path) 
         assert headers["Swarm"] == "inactive" and "Api-Version" in headers
 
 
+async def test_a_client_that_cannot_negotiate_without_the_engine_still_reaches_the_cluster(tmp_path: Path) -> None:
+    async with open_door(tmp_path, tmp_path / "none.sock") as door:
+        await door.call("POST", "/swarm/init", {})
+        await headers_of(door, "HEAD", "/_ping")
+        assert await door.call("GET", "/v1.54/services") == (200, [])
+
+
 async def test_every_answer_has_the_engines_headers(swarm: Door) -> None:
     for path in ("/services", "/services/nope", "/v1.99/services"):
         headers = (await headers_of(swarm, "GET", path))[1]

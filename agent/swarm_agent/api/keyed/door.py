@@ -24,7 +24,7 @@ from swarm_agent.api.engine_queries import EngineClient
 from swarm_agent.api.http1 import ProtocolError, RequestHead
 from swarm_agent.api.message import Request, Response, Stream, Upgrade, failure, parse_query
 from swarm_agent.api.serving import SocketServer, status_of
-from swarm_agent.api.versions import ApiVersion, check_version, split_version
+from swarm_agent.api.versions import ApiVersion, split_version
 from swarm_agent.model import limits, times
 from swarm_agent.model.errors import ClusterError, Unavailable
 from swarm_agent.model.stack.access import AccessKey
@@ -175,7 +175,7 @@ class KeyDoor(SocketServer):
         from .context import KeyedContext
 
         handler, term = handlers.handler_for(key, request.method, request.path)
-        version = check_version(asked, self._engine.version)
+        version = self._engine.accept_version(asked)
         visit.is_lasting = handler in handlers.UPLOADS
         upload = http1.body_pieces(head, visit.reader, visit.writer) if visit.is_lasting else None
         async with (self._upload_turns if upload else self._turns)[key.id]:

@@ -1,0 +1,134 @@
+"""A simulated host that runs the programs, makes backups and may be a router. Its volumes are volume_host.py's."""
+
+import asyncio
+import hashlib
+
+from msgspec.structs import replace
+
+from swarm_agent.model import times
+from swarm_agent.model.backup.backup_messages import BackupOrders, BackupReport, JobProgress, PartResult
+from swarm_agent.model.backup.backups import JobAction, Snapshot
+from swarm_agent.model.image.image_copies import ImageOrders, ImageReport, stamp_of
+from swarm_agent.model.objects import ContainerStatus, TaskStatus
+from swarm_agent.model.routing.answer_checks import AnswerCheckOrders
+from swarm_agent.model.routing.route_messages import RouterNews, RouterReport, Routes
+from swarm_agent.model.session import Hello
+from swarm_agent.model.states import TaskState as S
+from swarm_agent.model.volume.volume_messages import DataOrigin
+from tests.sim import volume_host
+from tests.sim.orchestration_world import EXIT_ERROR
+from tests.unit.api.kit import make_node
+
+from .project import STACK
+from .site import HostRouter
+
+TICK = 0.5  # seconds
+
+
+class Host(volume_host.Host):
+    def __init__(self, world, node_id, name):
+        super().__init__(world, node_id, name)
+        self.router = HostRouter(world.site, self)
+        self._programs = world.programs
+        self._backup_results = {}  # by the ids of the job and the volume
+
+    def power_off(self):
+        for task_id in self.containers:
+            del self._programs.processes[task_id]
+        super().power_off()
+        self.router.answer_checks.order(AnswerCheckOrders())
+        self.world.step()
+
+    async def run(self):
+        await asyncio.sleep(self.world.rng.random() * TICK)
+        while True:
+            await asyncio.sleep(TICK)
+            if self.powered:
+                self._write()
+                while self.orders is not None and (self._volume_step() or self._task_step() or self._program_step()):
+                    self.world.step()
+                self._talk()
+
+    # --- the session -------------------------------------------------------------------------------------------------
+
+    def report(self, message):
+        """Send a complete state, unless this session has had it."""
+        if self.link is not None and self._told.get(type(message)) != message:
+            self._told[type(message)] = message
+            self._say(message)
+
+    def _say(self, message):
+        if isinstance(message, Hello):
+            description = replace(make_node("", self.name).description, agent=message.description.agent)
+            message = replace(message, description=description, advertise=f"192.0.2.{self.name.removeprefix('host')}")
+        super()._say(message)
+
+    def hear(self, message):
+        super().hear(message)
+        if isinstance(message, AnswerCheckOrders):
+            self.router.answer_checks.order(message)
+        elif isinstance(message, Routes) and message.table is not None:
+            self.router.serves, self.world.site.table = True, message.table
+            self.report(RouterNews(RouterReport(digest=message.table.digest)))
+        elif isinstance(message, ImageOrders):
+            self.report(ImageReport(stamp=stamp_of(message.needed), found={}))
+        elif isinstance(message, BackupOrders):
+            jobs = [JobProgress(id=it.id, results=list(map(self._do_job, it.parts))) for it in message.orders]
+            self.report(BackupReport(jobs=jobs))
+
+    # --- programs ----------------------------------------------------------------------------------------------------
+
+    def _set(self, task, state, error=""):
+        if state is S.RUNNING and task.id not in self._programs.processes:
+            self._programs.start(task)
+            state = S.STARTING
+        process = self._programs.processes.get(task.id)
+        if state.is_terminal and process:
+            self.containers.pop(task.id)
+            del self._programs.processes[task.id]
+            if process.program == "migrate" and state is S.SHUTDOWN:
+                self.world.killed_migrations.append(process)
+        container = process and ContainerStatus(task.id.encode().hex(), pid=0 if state.is_terminal else 7)
+        self._states[task.id] = TaskStatus(state=state, err=error, container_status=container)
+        return True
+
+    def _program_step(self):
+        for task in self.containers.values():
+            process = self._programs.processes[task.id]
+            if process.age >= process.ends_after:
+                self._programs.finish(process)
+                return self._set(task, S.COMPLETE) if process.succeeds else self._set(task, S.FAILED, EXIT_ERROR)
+            if task.id in self._stops and not process.is_leaving:
+                process.is_leaving = True
+                return True
+            if process.is_ready and not process.is_up:
+                process.is_up = True
+                return self._set(task, S.RUNNING)
+        return False
+
+    # --- backups -----------------------------------------------------------------------------------------------------
+
+    def _do_job(self, part):
+        key, job, world = (part.job.id, part.volume_id), part.job, self.world
+        if key not in self._backup_results:
+            snapshot, listed = None, world.snapshots[part.name]
+            if job.action is JobAction.BACKUP:
+                snapshot = Snapshot(
+                    id=hashlib.sha256(job.id.encode()).hexdigest(), time=times.now(), job=job.id, series=part.series,
+                    generation=job.generation, number=job.number, cause=job.cause,
+                )  # fmt: skip
+                listed.insert(0, snapshot)
+                world.saved[snapshot.id] = self.disk.data[part.name], self._programs.schemas[STACK]
+            elif job.snapshot is not None:
+                world.saved[job.id] = world.saved[job.snapshot.id]
+            keeper = max(world.others(self), key=lambda host: host.powered).node_id
+            self._backup_results[key] = PartResult(
+                volume_id=part.volume_id, snapshot=snapshot, snapshots=list(listed), identity=part.name, keeper=keeper
+            )
+        return self._backup_results[key]
+
+    def _install(self, order):
+        if order.origin is DataOrigin.RESTORE:
+            data, self._programs.schemas[STACK] = self.world.saved[order.copy_id]
+            self.disk.staging[order.copy_id] = self.world.writes[order.name] = data
+        return super()._install(order)

@@ -1,0 +1,115 @@
+"""What the containers do: how they start and end, and what they answer. A task's command names its program."""
+
+import math
+from collections import Counter
+from dataclasses import dataclass
+
+from swarm_agent.model.objects import Service, Task
+from swarm_agent.model.routing.answer_checks import NO_ANSWER
+from swarm_agent.model.routing.routes import HOST
+from swarm_agent.model.service.depends_on import STACK
+from tests.sim.answer_check_world import ABANDONED, now
+
+from .project import Flaw, Version
+
+SLOW_START, WORKER_LIFE, MIGRATION_TIME, WRONG_PORT_TIME = 22, 3, 3, 10  # seconds
+
+
+@dataclass
+class Process:
+    """The program of one container. The times are seconds since its start."""
+
+    task: Task
+    started: float
+    listens_after: float = 1
+    ends_after: float = math.inf
+    succeeds: bool = False
+    upstream_id: str = ""  # a proxy resolves its backend's name only once
+    is_up: bool = False  # its host has reported it as running
+    is_leaving: bool = False
+
+    def __post_init__(self):
+        container = self.task.spec.container
+        self.program, *self.arguments = container.args
+        self.stack = self.task.service_labels.get(STACK, "")
+        self.version = Version.from_image(container.image) if container.image.startswith("app:") else Version(0)
+
+    @property
+    def age(self):
+        return now() - self.started
+
+    @property
+    def is_ready(self):
+        """Whether its host would report it as running: a health check and a route both wait for the port."""
+        is_awaited = self.task.spec.container.healthcheck is not None or HOST in self.task.service_labels
+        return not is_awaited or self.age >= self.listens_after
+
+
+class Programs:
+    """All processes of the cluster, by task id. `schemas`: for each stack, the newest version that dropped a column."""
+
+    def __init__(self, world):
+        self._world = world
+        self.processes: dict[str, Process] = {}
+        self.schemas = Counter()
+
+    def start(self, task):
+        process = self.processes[task.id] = Process(task, now())
+        flaws = process.version.flaws
+        match process.program:
+            case "web" if Flaw.CRASH in flaws:
+                process.listens_after, process.ends_after = math.inf, 1
+            case "web" if Flaw.PORT in flaws and HOST in task.service_labels:  # its host ends it
+                process.listens_after, process.ends_after = math.inf, WRONG_PORT_TIME
+            case "web" if Flaw.SLOW in flaws:
+                process.listens_after = SLOW_START
+            case "worker" if Flaw.WORKER in flaws:
+                process.ends_after = WORKER_LIFE
+            case "migrate" if Flaw.LOCK not in flaws:
+                process.ends_after, process.succeeds = MIGRATION_TIME, Flaw.MIGRATION not in flaws
+            case "report":
+                process.ends_after, process.succeeds = 1, True
+            case "smoke":
+                backends = self._list_backends(self._resolve(process))
+                process.ends_after = 1
+                process.succeeds = not any(Flaw.BLANK in it.version.flaws for it in backends)
+            case "proxy":
+                process.upstream_id = self._resolve(process)
+                if not process.upstream_id:
+                    process.listens_after, process.ends_after = math.inf, 0
+
+    def finish(self, process):
+        """Do what a program does before it exits by itself."""
+        if process.program == "migrate" and process.succeeds:
+            self.schemas[process.stack] = max(self.schemas[process.stack], process.version.schema)
+
+    def select(self, stack, program):
+        return [it for it in self.processes.values() if (it.stack, it.program) == (stack, program)]
+
+    def list_answers(self, process, path):
+        """Return the statuses that a request to this process may get."""
+        if process.age < process.listens_after:
+            return [NO_ANSWER]
+        if process.program != "proxy":
+            return [self._answer_as_web(process, path)]
+        backends = self._list_backends(process.upstream_id)
+        return [status or 502 for it in backends for status in self.list_answers(it, path)] or [502]
+
+    def _answer_as_web(self, process, path):
+        version, stack = process.version, process.stack
+        if Flaw.PORT in version.flaws:
+            return NO_ANSWER
+        if self._world.project.database and not any(it.is_up for it in self.select(stack, "db")):
+            return 500
+        if any(Flaw.LOCK in it.version.flaws for it in self.select(stack, "migrate")):
+            return ABANDONED
+        is_broken = Flaw.ERRORS in version.flaws or (Flaw.PAGE in version.flaws and path == "/order")
+        return 500 if is_broken or version.schema < self.schemas[stack] else 200
+
+    def _resolve(self, process):
+        service = self._world.view.by_name(Service, f"{process.stack}_{process.arguments[0]}")
+        return service.id if service else ""
+
+    def _list_backends(self, service_id):
+        own = (it for it in self.processes.values() if it.task.service_id == service_id)
+        return [it for it in own if it.is_up and not it.is_leaving]

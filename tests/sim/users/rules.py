@@ -1,0 +1,240 @@
+"""The invariants. They compare what a command has said with what is really the case (sight.py).
+
+1. Exit code 0 means that the wanted version runs, and that the site is no worse.
+2. After any failures and retries, one rollback gives the last good version.
+3. A failed release ends on a version that was seen to work. If going back is worse, it goes forward, and says so.
+4. "No problems" is true. No migration is killed unasked; it is named, with the command that ends it.
+5. A command that an error advises works when it is typed.
+6. A verdict depends only on this release and the last good one.
+7. Nothing waits for what can no longer happen.
+8. No data and no other stack is touched without consent, and harmless steps need none.
+
+Each exception says why the product is right there.
+"""
+
+import re
+from dataclasses import dataclass
+
+from .project import STACK, Flaw
+from .sight import Sight
+from .terminal import Result
+
+LONGEST_OUTAGE = 60  # seconds for which a release that can be seen to fail may cost the visitors
+TIMED_OUT = re.compile("not ready after|not converged after")
+
+
+class Violation(AssertionError):
+    """`claim` is the same for all sequences with the same fault, so shrinking keeps to it."""
+
+    def __init__(self, rule, claim, details=""):
+        super().__init__(f"invariant {rule}: {claim}" + (f": {details}" if details else ""))
+        self.rule, self.claim = rule, claim
+
+
+def require(condition, rule, claim, details=""):
+    if not condition:
+        raise Violation(rule, claim, details)
+
+
+@dataclass(frozen=True)
+class Act:
+    """One command, with the stack before it and at its exit. `outage`: the seconds in which visitors got errors."""
+
+    before: Sight
+    result: Result
+    after: Sight
+    outage: float = 0
+
+    @property
+    def is_undisturbed(self):
+        """Whether nothing but its own input could make the command fail."""
+        return not self.result.struck and self.before.has_all_hosts and not has_stuck_migration(self.before)
+
+    @property
+    def new_entry(self):
+        entries = self.after.entries
+        return entries[-1] if entries and entries[-1].id not in {it.id for it in self.before.entries} else None
+
+
+def has_stuck_migration(sight):
+    return any(Flaw.LOCK in version.flaws for version in sight.migrations)
+
+
+def find_web(declared):
+    return next((code for code in declared.values() if code.program == "web"), None)
+
+
+def can_serve(declared, schema):
+    """Return whether these services would answer the first page with this schema."""
+    web = find_web(declared)
+    fatal = {Flaw.CRASH, Flaw.ERRORS, Flaw.PORT, Flaw.OLD_NAME}
+    return web is not None and web.version.schema >= schema and fatal.isdisjoint(web.version.flaws)
+
+
+def list_advice(text):
+    """Return the commands of `swarm` that a text advises, without that word."""
+    lines = re.findall(r"`swarm ([^`]+)`", text)
+    consents = re.findall(r"add (--allow \S+(?: --allow \S+)*)", text)
+    return [line for line in lines if not re.search(r"\b[A-Z]+\b", line)] + consents
+
+
+class StackRules:
+    """Judges the commands about one stack, and remembers what they have promised."""
+
+    def __init__(self, project, stack=STACK):
+        self._project, self._stack = project, stack
+        self._good = {}  # the services of each successful deployment, by its number
+        self._home = None  # where a failed release must end; None while the stack has no such version
+        self._pages = frozenset()  # that worked there
+        self._has_failed = False  # since the last success
+        self._has_warned = False  # the last success asked the user to check the site
+
+    def judge_any(self, act, may_wait):
+        require(act.after.others == act.before.others, 8, "another stack has changed")
+        if act.is_undisturbed and not has_stuck_migration(act.after) and not may_wait:
+            require(not TIMED_OUT.search(act.result.error), 7, "a command waited until its timeout")
+
+    def judge_deploy(self, act, wanted, version, is_whole):
+        """`wanted`: the services that the command is to deploy. `is_whole`: they are all of the project."""
+        result, after = act.result, act.after
+        require("--allow" not in result.error, 8, "a harmless deployment needs consent")
+        if result.code == 0:
+            require(after.runs(wanted), 1, "exit code 0, but the wanted version does not run", after.running)
+            if is_whole:
+                require(after.declared == wanted, 1, "exit code 0, but other services remain", after.declared)
+            self._judge_pages(act)
+        elif act.is_undisturbed:
+            # Only some services of a broken stack may be refused, or fail because of the others.
+            is_possible = is_whole or (act.before.declared == self._home and wanted.keys() <= self._home.keys())
+            is_possible = is_possible and (is_whole or "/" in act.before.pages)
+            require(not (version.is_good and is_possible), 6, "a good release has failed")
+            self._judge_failure(act, wanted)
+        if act.is_undisturbed and has_stuck_migration(after):
+            self._require_migration_named(result.error, "the error")
+        self._note_ending(act)
+
+    def _judge_pages(self, act):
+        lost = (self._pages | act.before.pages) - act.after.pages
+        if not self._project.visitors or "/" not in self._pages:
+            lost &= {"/"}  # only visitors find another page, and only one that has worked for them
+        if not act.before.has_all_hosts or has_stuck_migration(act.before):
+            lost &= act.before.pages  # it is allowed to deploy during an outage
+        rule = 6 if self._has_failed else 1
+        require(not lost, rule, "exit code 0, but the site is worse", sorted(lost))
+
+    def _judge_failure(self, act, wanted):
+        after, home = act.after, self._home
+        if home is None or act.new_entry is None:  # nothing to return to, or refused before any change
+            return
+        if can_serve(home, after.schema) or "/" not in self._pages:
+            is_forward = not can_serve(home, after.schema) and "forward again" in act.result.error
+            require(after.declared == home or is_forward, 3, "a failed release has not gone back", after.declared)
+            if not has_stuck_migration(after) and not is_forward:
+                require(self._pages <= after.pages, 3, "the site does not work after the return")
+                # Without a health check, nothing tells a wrong port from a slow start.
+                if self._project.healthcheck and "/" in act.before.pages:
+                    require(act.outage <= LONGEST_OUTAGE, 7, "a broken release served for long", f"{act.outage:.0f} s")
+        elif can_serve(wanted, after.schema):
+            require("/" in after.pages, 3, "going back has taken down a site that the release could serve")
+            require("forward again" in act.result.error, 3, "the error does not say that it went forward again")
+
+    def judge_rollback(self, act, number=None):
+        result, after = act.result, act.after
+        last_good = self._good[max(self._good)] if self._good else None
+        if result.code == 0:
+            restored = self._good.get(int(re.findall(r"runs deployment (\d+)", result.text)[-1]))
+            if restored is not None:  # else the cluster has found it, as a stack that had no history
+                require(after.runs(restored), 1, "a rollback has not restored its version", after.running)
+            require("/" in after.pages or "/" not in act.before.pages, 1, "a rollback has taken the site down")
+        if self._has_failed and number is None and last_good and act.is_undisturbed and "--allow" not in result.error:
+            if can_serve(last_good, after.schema):
+                has_returned = result.code == 0 and after.declared == last_good
+                require(has_returned, 2, "a rollback has not given the last good version", after.declared)
+        if result.code and number is None and act.is_undisturbed and "/" in act.before.pages:
+            require("/" in after.pages, 3, "a failed rollback has left the site down")
+        self._note_ending(act)
+
+    def may_refuse_rollback(self, act, number):
+        """Return whether no rollback can work: data is never undone, and the version needs a dropped column."""
+        target = self._good.get(number or max(self._good, default=0))
+        return target is not None and not can_serve(target, act.after.schema)
+
+    def _note_ending(self, act):
+        """A command that has left no entry has changed nothing, and the cluster cannot know that it has failed."""
+        entry, after = act.new_entry, act.after
+        if entry is not None and entry.result == "succeeded":
+            self._good[entry.number] = self._home = after.declared
+            self._pages, self._has_failed = after.pages, False
+            self._has_warned = "warning: check that" in act.result.text
+        elif entry is not None:
+            self._has_failed = True
+            if self._home is not None and "forward again" in act.result.error and "/" in after.pages:
+                self._home, self._pages = after.declared, after.pages
+            elif self._home is not None and not can_serve(self._home, after.schema):
+                self._pages &= {"/"}
+
+    def note_removal(self, act):
+        if act.after.declared != act.before.declared or act.new_entry is not None:
+            self._home, self._pages, self._has_failed = None, frozenset(), False
+        if not act.after.entries:
+            self._good.clear()
+
+    def note_outage(self):
+        """The site has failed for a cause that is no release. Such failures are the old version's, and may excuse."""
+        self._pages = frozenset()
+
+    def judge_status(self, sight, problems):
+        """`problems`: the text of what `swarm status` says about the stack."""
+        if has_stuck_migration(sight):
+            self._require_migration_named(problems, "status")
+        if problems or not sight.has_all_hosts:
+            return
+        if self._home is not None:
+            require(
+                sight.declared == self._good[max(self._good)], 4, "no problems, but a mixed release", sight.declared
+            )
+            require(sight.runs(sight.declared), 4, "no problems, but tasks are missing", sight.running)
+            # A deployment during an outage cannot be judged, and has said so.
+            require("/" in sight.pages or self._has_warned, 4, "no problems, but the site is down")
+
+    def _require_migration_named(self, text, place):
+        has_command = any(line.startswith("down") and "migrate" in line for line in list_advice(text))
+        is_named = f"{self._stack}_migrate" in text and (has_command or "state: absent" in text)
+        require(is_named, 4, f"{place} does not name a stuck migration, with the command that ends it")
+
+
+class ServiceRules:
+    """Judges the tasks of swarm_service about one service with three replicas."""
+
+    def __init__(self, name):
+        self._name, self._good, self._has_failed = name, None, False
+
+    @property
+    def has_good_version(self):
+        return self._good is not None
+
+    def judge_declare(self, act, wanted):
+        result, after = act.result, act.after
+        if result.code == 0:
+            require(after.runs({self._name: wanted}), 1, "the task is ok, but its version does not run", after.running)
+        elif act.is_undisturbed:
+            require(not wanted.version.is_good, 6, "a good version of a service has failed")
+        if wanted.version.is_good and after.declared.get(self._name) == wanted:
+            # After a lost answer, nobody has seen this version work or fail.
+            self._good, self._has_failed = wanted if result.code == 0 else None, False
+        elif result.code:
+            has_arrived = not result.struck or after.declared != act.before.declared
+            self._has_failed = self._has_failed or has_arrived
+            # With Swarm's default, a failed update pauses, and it has cost one replica.
+            if self._good and act.is_undisturbed:
+                left = after.running.get(self._name, []).count(self._good)
+                require(left >= after.replicas[self._name] - 1, 3, "retries cost more and more replicas", left)
+
+    def judge_rollback(self, act):
+        if self._has_failed and self._good and act.is_undisturbed:
+            has_returned = act.result.code == 0 and act.after.runs({self._name: self._good})
+            require(has_returned, 2, "rolled_back has not given the last good version", act.after.running)
+        if act.after.declared.get(self._name) != self._good:
+            self._good = self._good if self._has_failed else None
+        else:
+            self._has_failed = False

@@ -1,0 +1,85 @@
+"""What is really the case in the cluster at one moment, whatever the product says."""
+
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from swarm_agent.manager import history
+from swarm_agent.manager.orchestrator.tasks import replicas_of
+from swarm_agent.model.objects import Node, Service
+from swarm_agent.model.service.depends_on import STACK as STACK_LABEL
+from swarm_agent.model.stack.deployments import Deployment
+
+from .project import STACK, Version
+
+LASTING = ("web", "worker", "proxy", "db")
+NEIGHBOUR = "blog"
+
+
+class Code(NamedTuple):
+    """What a service or a container runs."""
+
+    command: str
+    image: str
+    banner: str = ""
+
+    @classmethod
+    def from_container(cls, container):
+        banner = "".join(it.removeprefix("BANNER=") for it in container.env if it.startswith("BANNER="))
+        return cls(" ".join(container.args), container.image.partition("@")[0], banner)
+
+    @property
+    def program(self):
+        return self.command.partition(" ")[0]
+
+    @property
+    def version(self):
+        return Version.from_image(self.image)
+
+
+@dataclass(frozen=True)
+class Sight:
+    """Services are by their names in the file. Migrations and smoke tests are no part of `declared`."""
+
+    declared: dict[str, Code]
+    replicas: dict[str, int]
+    running: dict[str, list[Code]]
+    pages: frozenset[str]  # those that work
+    schema: int
+    migrations: list[Version]  # those that run
+    entries: list[Deployment]
+    has_all_hosts: bool
+    others: dict[str, object]  # the specs of the other stack
+
+    def runs(self, wanted):
+        """Return whether these services have this code, with all replicas and no other containers."""
+        lasting = {name: code for name, code in wanted.items() if code.program in LASTING}
+        is_declared = wanted.items() <= self.declared.items()
+        return is_declared and all(self.running.get(it, []) == [lasting[it]] * self.replicas[it] for it in lasting)
+
+
+def look(cluster, stack=STACK):
+    """Return the sight of a stack. The stack "" has the services that belong to none."""
+    view, declared, replicas, running = cluster.view, {}, {}, {}
+    for service in (it for it in view.all(Service) if it.spec.labels.get(STACK_LABEL, "") == stack):
+        name, code = (
+            service.spec.name.removeprefix(f"{stack}_"),
+            Code.from_container(service.spec.task_template.container),
+        )
+        if code.program in (*LASTING, "report"):
+            declared[name], replicas[name] = code, replicas_of(service) if code.program in LASTING else 0
+    processes = cluster.programs.processes.values()
+    for process in (it for it in processes if it.stack == stack and it.is_up and not it.is_leaving):
+        name = process.task.service_name.removeprefix(f"{stack}_")
+        running.setdefault(name, []).append(Code.from_container(process.task.spec.container))
+    hosts_work = all(host.powered for host in cluster.hosts.values())
+    return Sight(
+        declared,
+        replicas,
+        running,
+        cluster.site.list_working_pages(),
+        cluster.programs.schemas[stack],
+        [process.version for process in cluster.programs.select(stack, "migrate")],
+        history.of_stack(view, stack),
+        hosts_work and all(node.status.state == "ready" for node in view.all(Node)),
+        {it.spec.name: it.spec for it in history.services_of(view, NEIGHBOUR)},
+    )

@@ -1,0 +1,155 @@
+"""The user's machine: runs the real command, and the real modules with their action plugin, in the project's folder."""
+
+import contextlib
+import functools
+import io
+import json
+import os
+import shlex
+import subprocess
+import sys
+from dataclasses import dataclass
+from types import SimpleNamespace
+
+from ansible.errors import AnsibleActionFail
+from ansible.parsing.dataloader import DataLoader
+from ansible_collections.swarm.cluster.plugins.action import swarm_stack
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_module import SwarmModule
+from ansible_collections.swarm.cluster.plugins.plugin_utils.checked_action import CheckedAction
+from ansible_collections.swarm.cluster.plugins.plugin_utils.sources import Sources
+
+from swarm_agent import audit
+from swarm_cli import main
+from swarm_client.api import client
+from swarm_client.transport import manager
+from tests.sim.answer_check_world import now
+from tests.unit.collection.conftest import run_module
+
+from .blocking import run_blocking
+from .wire import KEY_SOCKET, SOCKET, Killed, Wire
+
+KILLED, INTERRUPTED = 137, 130
+_build_parser = functools.cache(main.parser)
+
+
+@dataclass(frozen=True)
+class Result:
+    """How a command or a task has ended. `struck`: the request that a fault has hit."""
+
+    line: str
+    code: int
+    text: str
+    seconds: float
+    struck: str
+
+    @property
+    def error(self):
+        return self.text.rpartition("error: ")[2] if self.code else ""
+
+
+class StackAction(swarm_stack.ActionModule):
+    """swarm_stack's action plugin, without a play around it."""
+
+    def __init__(self, options):
+        self._task = SimpleNamespace(args=options, action="swarm_stack", async_val=0, get_ds=dict)
+        self._loader, self.hidden, self.warnings = DataLoader(), set(), []
+        self.sources, self._display = Sources(self._loader, {}), SimpleNamespace(warning=self.warnings.append)
+
+    def _find_needle(self, _folder, name):
+        return os.path.abspath(name)
+
+    def call_module(self, options, task_vars, in_background=False):
+        return _call_module("swarm_stack", options)
+
+
+def _call_module(name, options):
+    try:
+        return run_module(name, {"socket": SOCKET, **options}, check=False)
+    except IndexError:  # it has printed no result
+        raise Killed from None
+
+
+def _refuse_program(command, **_options):
+    raise FileNotFoundError(2, "No such file or directory", command[0])
+
+
+class _KeyTunnel:
+    path, is_lost = KEY_SOCKET, False
+
+    def __init__(self, *_login):
+        self.open = lambda _seconds: contextlib.nullcontext(self)
+
+
+class Terminal:
+    """The machine has no git, no docker and no ssh. `results` has all commands so far."""
+
+    def __init__(self, cluster, folder, threads, patch):
+        self._folder, self._threads, self._wire = folder, threads, Wire(cluster)
+        self._has_key = cluster.project.key
+        self.results: list[Result] = []
+        patch.chdir(folder)
+        for name in ("HOME", "DOCKER_CONFIG", "XDG_CONFIG_HOME"):
+            patch.setenv(name, str(folder / "home"))
+        for name in ("SITE", "BANNER"):
+            patch.delenv(name, raising=False)
+        patch.setattr(sys, "stdin", io.StringIO())
+        patch.setattr(subprocess, "run", _refuse_program)
+        patch.setattr(client, "UnixConnection", self._wire.connect)
+        patch.setattr(manager, "UnixConnection", self._wire.connect)
+        patch.setattr(manager, "KeyTunnel", _KeyTunnel)
+        patch.setattr(audit, "peer_of", lambda _socket: "root")
+        patch.setattr(main, "parser", _build_parser)
+        patch.setattr(SwarmModule, "log", lambda *_: None)
+        patch.setattr(CheckedAction, "run", lambda *_: {})  # it checks how the options were typed in YAML
+
+    def write(self, name, content):
+        (self._folder / name).write_text(content if isinstance(content, str) else json.dumps(content))
+
+    def note(self, line, text=""):
+        """Add something to the transcript."""
+        self.results.append(Result(line, 0, text, 0, ""))
+
+    async def type(self, line, fault=None, *, as_admin=False):
+        """Run `swarm LINE`."""
+        host = "ssh://swarm-access@host1.invalid" if self._has_key and not as_admin else f"unix://{SOCKET}"
+
+        def run(output):
+            with contextlib.redirect_stdout(output), contextlib.redirect_stderr(output):
+                return main.main(["--host", host, *shlex.split(line)])
+
+        return await self._run(f"swarm {line}", run, fault)
+
+    async def play(self, module, fault=None, **options):
+        """Run one task of a playbook."""
+
+        def run(output):
+            try:
+                told = StackAction(options).run(None, {}) if module == "swarm_stack" else _call_module(module, options)
+            except AnsibleActionFail as error:
+                told = {"failed": True, "msg": error.message}
+            output.writelines(f"warning: {warning}\n" for warning in told.get("warnings", ()))
+            output.write(f"error: {told['msg']}\n" if told.get("failed") else f"{told.get('actions')}\n")
+            return int(bool(told.get("failed")))
+
+        return await self._run(f"{module}: {options}", run, fault)
+
+    async def _run(self, line, run, fault):
+        output, began = io.TextIOWrapper(io.BytesIO(), "utf-8", write_through=True), now()
+
+        def run_process():
+            try:
+                return run(output)
+            except Killed:
+                return KILLED
+            except SystemExit as usage:
+                return usage.code
+            except KeyboardInterrupt:
+                return INTERRUPTED
+
+        self._wire.begin_process(fault)
+        try:
+            code = await run_blocking(run_process)
+        finally:
+            await self._threads.end()
+        self.results.append(Result(line, code, output.buffer.getvalue().decode(), now() - began, self._wire.struck))
+        return self.results[-1]

@@ -1,0 +1,102 @@
+"""The user of one sequence: keeps the project's files, runs commands, and has each of them judged."""
+
+import asyncio
+import json
+
+from swarm_agent.manager.predicates import ACTIVE, update_state
+from swarm_agent.model.objects import Service
+from swarm_agent.model.times import SECOND
+from swarm_client.deploy.rollout.lock import EXPIRY
+
+from .project import STACK, Flaw, Version
+from .rules import Act, ServiceRules, StackRules, list_advice, require
+from .sight import NEIGHBOUR, Code, look
+
+SERVICE = "solo"  # of swarm_service; it belongs to no stack
+TIMEOUT = 100  # seconds, for each command
+LONGEST_COMMAND = 1200  # seconds
+LONGEST_UPDATE = 90
+
+
+class User:
+    """`repeat`: runs the last command again. `advice`: the commands that the last error or status has named."""
+
+    def __init__(self, cluster, terminal):
+        self.cluster, self.terminal, self.project = cluster, terminal, cluster.project
+        self.rules, self.service_rules = StackRules(self.project), ServiceRules(SERVICE)
+        self.version, self.names, self.banner = Version(0), {"web": "web", "worker": "worker"}, ""
+        self.repeat, self.advice, self.repeat_deploy = None, [], None
+        self.service_version = Version(0)
+        self._count = 0
+
+    async def begin(self):
+        """Give the cluster another stack."""
+        self.terminal.write("backups", "password")
+        blog = {"image": "nginx:1", "command": "db"}
+        self.terminal.write("blog.yaml", {"services": {"db": blog}})
+        result = await self.terminal.play("swarm_stack", name=NEIGHBOUR, file="blog.yaml", wait=False)
+        assert result.code == 0, result.text
+
+    def count(self):
+        """Return a number that this sequence has not had."""
+        self._count += 1
+        return self._count
+
+    def commit(self, flaw):
+        """Write the files of the next version. It has the migrations of all earlier ones."""
+        number, flaws = self.count(), self.project.select_flaws(flaw)
+        self.version = Version(number, number if Flaw.DROP in flaws else self.version.schema, flaws)
+        self.terminal.write("token", f"token {number}")
+        self.terminal.write("compose.yaml", self.project.compose(self.version, self.names))
+
+    def list_wanted(self):
+        """Return what the files ask for, without the services that run once."""
+        wanted = {}
+        for name, service in self.project.compose(self.version, self.names)["services"].items():
+            if name not in ("migrate", "smoke"):
+                wanted[name] = Code(service["command"], service["image"], self.banner * ("environment" in service))
+        return wanted
+
+    async def act(self, command, stack=STACK, *, may_end_migration=False, may_wait=False):
+        """Await a command of the terminal, and check what holds for all. `may_wait`: its tasks may never run."""
+        cluster = self.cluster
+        before, failures = look(cluster, stack), len(cluster.site.failures)
+        running = asyncio.ensure_future(command)
+        await asyncio.wait([running], timeout=LONGEST_COMMAND)
+        require(running.done(), 7, "a command does not end")
+        seconds = {visit.time // SECOND for visit in cluster.site.failures[failures:]}
+        act = Act(before, running.result(), look(cluster, stack), len(seconds))
+        self.advice = list_advice(act.result.error)
+        self.rules.judge_any(act, may_wait)
+        if may_end_migration:
+            await asyncio.sleep(3)
+            cluster.killed_migrations.clear()
+        return act
+
+    async def rest(self):
+        """Wait until the cluster has done what it can do alone, and then ask `swarm status`."""
+        cluster, last = self.cluster, self.terminal.results[-1]
+        await asyncio.sleep(EXPIRY + 5 if last.struck else 8)
+        for _second in range(LONGEST_UPDATE):
+            is_updating = any(update_state(service) in ACTIVE for service in cluster.view.all(Service))
+            if not is_updating and all(it.is_up for it in cluster.programs.processes.values()):
+                break
+            await asyncio.sleep(1)
+        result = await self.terminal.type("status --json", as_admin=True)
+        self.terminal.results.pop()
+        require(result.code == 0, 4, "status has failed", result.text)
+        lines = [f"{it['name']}: {it['text']}: {it['reason']}" for it in self._select_problems(result.text)]
+        self.terminal.note("swarm status", "\n".join(lines) or "no problems")
+        self.advice = list(dict.fromkeys([*self.advice, *list_advice("\n".join(lines))]))
+        self.rules.judge_status(look(cluster), "\n".join(lines))
+
+    def check_data(self):
+        require(not self.cluster.errors, 8, "data was lost, or the cluster has crashed", self.cluster.errors[:1])
+        require(not self.cluster.killed_migrations, 4, "a migration was killed unasked")
+
+    @staticmethod
+    def _select_problems(text):
+        """Only a problem of the stack's release, services or route counts as a warning about them."""
+        own = (f"stack {STACK}", f"{STACK}.test")
+        problems = (it for it in json.loads(text)["Problems"] if it["kind"] in ("cluster", "service", "route"))
+        return [it for it in problems if it["name"] in own or it["name"].startswith(f"{STACK}_")]

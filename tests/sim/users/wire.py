@@ -1,0 +1,156 @@
+"""The connections between a client and the API, in memory, and the faults that strike their requests."""
+
+import asyncio
+import enum
+import io
+import json
+import os
+from dataclasses import dataclass
+
+from swarm_agent.raft.errors import LeadershipLost
+
+from .blocking import wait
+from .cluster import KEY
+
+KEY_SOCKET = "/simulated/key.sock"
+SOCKET = "/simulated/docker.sock"
+NEAR, FAR = 0.03, 0.25  # seconds for a request
+
+
+class Strike(enum.StrEnum):
+    KILL = "kill"  # the client dies, and cleans nothing up
+    CTRL_C = "ctrl_c"
+    ELECTION = "election"
+    TIMEOUT = "timeout"
+    NOT_FOUND = "not_found"
+    ERROR = "error"  # status 500
+
+    def __repr__(self):
+        return f"Strike.{self.name}"
+
+
+@dataclass(frozen=True)
+class Fault:
+    """Strikes the request with this number, of all or of the `writes`. If it is `late`, the request has its effect."""
+
+    strike: Strike
+    number: int
+    writes: bool = False
+    late: bool = False
+
+
+class Killed(SystemExit):
+    """The process is dead. Its `finally` blocks still run, but none of their requests arrives."""
+
+
+class Wire:
+    """Carries the requests of one process at a time. `struck`: the request that its fault has hit."""
+
+    def __init__(self, cluster):
+        self._cluster, self._delay = cluster, NEAR if cluster.project.is_near else FAR
+        self.begin_process(None)
+
+    def begin_process(self, fault):
+        self._fault, self._count, self._is_dead, self.struck = fault, 0, False, ""
+
+    def connect(self, path, timeout):
+        """Stand in for `UnixConnection`."""
+        return Connection(self, os.path.realpath(path) == KEY_SOCKET, timeout)
+
+    def exchange(self, connection, method, target, data):
+        """Return the status and the body of a request's answer."""
+        if self._is_dead:
+            raise Killed
+        fault = self._choose_fault(method, target)
+        if fault is None or fault.late:
+            answer = wait(asyncio.wait_for(self._send(connection.has_key, data), connection.timeout))
+        return answer if fault is None else self._strike(fault, connection)
+
+    def _choose_fault(self, method, target):
+        fault, path = self._fault, target.partition("?")[0]
+        is_poll = method == "GET" or path.endswith(("/site", "/validate")) or path.startswith("/configs/")
+        if fault is None or (fault.writes and is_poll):
+            return None
+        self._count += 1
+        if self._count != fault.number:
+            return None
+        self.struck = f"{method} {path}"
+        return fault
+
+    def _strike(self, fault, connection):
+        match fault.strike:
+            case Strike.KILL:
+                self._is_dead = True
+                raise Killed
+            case Strike.CTRL_C:
+                raise KeyboardInterrupt
+            case Strike.TIMEOUT:
+                wait(asyncio.sleep(connection.timeout))
+                raise TimeoutError
+            case Strike.ELECTION:
+                self._cluster.spawn(self._cluster.elect())
+                return 500, json.dumps({"message": LeadershipLost.text}).encode()
+            case Strike.NOT_FOUND:
+                return 404, b'{"message": "not found"}'
+        return 500, b'{"message": "internal error"}'
+
+    async def _send(self, has_key, data):
+        await asyncio.sleep(self._delay)
+        reader = asyncio.StreamReader()
+        reader.feed_data(f"{KEY}\n".encode() + data if has_key else data)
+        writer = _Writer(reader)
+        await (self._cluster.key_door if has_key else self._cluster.door)._serve(reader, writer)
+        head, _, body = writer.getvalue().partition(b"\r\n\r\n")
+        return int(head[9:12]), _join_chunks(body) if b"chunked" in head else body
+
+
+class Connection:
+    """The part of `HTTPConnection` that the client uses."""
+
+    sock = None  # so nobody reuses it
+
+    def __init__(self, wire, has_key, timeout):
+        self._wire, self.has_key, self.timeout = wire, has_key, timeout
+
+    def connect(self):
+        pass
+
+    close = connect
+
+    def request(self, method, target, payload, headers):
+        body = (payload or "").encode()
+        fields = {**headers, "Connection": "close", "Content-Length": len(body)}
+        head = "".join([f"{method} {target} HTTP/1.1\r\n", *(f"{name}: {text}\r\n" for name, text in fields.items())])
+        self._request = method, target, f"{head}\r\n".encode() + body
+
+    def getresponse(self):
+        status, body = self._wire.exchange(self, *self._request)
+        response = _Response(body)
+        response.status = status
+        return response
+
+
+class _Response(io.BytesIO):
+    length = 0
+
+
+class _Writer(io.BytesIO):
+    """The server's end of a connection."""
+
+    def __init__(self, reader):
+        super().__init__()
+        self.write_eof = reader.feed_eof  # the client hangs up in turn
+
+    async def drain(self):
+        pass
+
+    def get_extra_info(self, _name):
+        return None
+
+
+def _join_chunks(data):
+    body = b""
+    while data:
+        size, _, data = data.partition(b"\r\n")
+        body, data = body + data[: int(size, 16)], data[int(size, 16) + 2 :]
+    return body

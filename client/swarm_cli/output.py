@@ -12,6 +12,7 @@ from typing import TextIO
 
 from swarm_client.deploy import progress
 from swarm_client.deploy.progress import Status
+from swarm_client.project.inputs import is_pipeline
 
 from .questions import ask_consent
 from .table import TextTable
@@ -22,6 +23,7 @@ _SIGNS = {"+": GREEN, "-": RED, "~": YELLOW}
 _MARKS = {progress.READY: ("✓", GREEN), progress.FAILED: ("✗", RED), progress.WAITING: ("·", DIM)}
 _MILESTONES = (progress.WAITING, progress.LIVE, progress.READY, progress.FAILED)
 QUIET_SECONDS = 30  # between other lines about a service, without a terminal
+_LEGEND = "(up: its tasks run; live: the update serves, but may still be undone; ready: it has passed its watch)"
 _SPINNER = "⠋⠙⠹⠸⠼⠴⠦⠧⠇⠏"
 
 
@@ -123,6 +125,8 @@ class Output:
         if not self._begun:
             self._begun = time.monotonic()
             self.heading("Services")
+            if is_pipeline():
+                self._print(self._out, _LEGEND)
         seconds, size = time.monotonic() - self._begun, shutil.get_terminal_size()
         width = max(map(len, statuses))
         if self.is_terminal and len(statuses) < size.lines:

@@ -1,35 +1,92 @@
 """Sequences that once broke an invariant of users/rules.py, as the search has shrunk them."""
 
+from dataclasses import replace
+
 import pytest
 
 from tests.sim.users.project import Flaw, Project
 from tests.sim.users.search import check
-from tests.sim.users.steps import DeclareService, Deploy, Repeat, RollBackService
+from tests.sim.users.steps import DeclareService, Deploy, FollowAdvice, Repeat, RollBack, RollBackService
+from tests.sim.users.wire import Fault, Strike
 
 BEHIND_PROXY = Project(proxy=True, healthcheck=True, visitors=True)
-not_fixed = pytest.mark.xfail(strict=True, raises=AssertionError, reason="found, and not fixed yet")
+SHOP = Project(proxy=True, healthcheck=True, worker=True, database=True, migration=True, visitors=True)
+GOOD_SERVICE, BAD_SERVICE = DeclareService(hurries=True), DeclareService(is_bad=True, hurries=True)
 
 
-@not_fixed
-def test_a_retry_of_a_bad_service_keeps_the_way_back():
-    check(Project(), DeclareService(), DeclareService(is_bad=True, hurries=True), Repeat(), RollBackService())
+@pytest.mark.parametrize("second_attempt", [Repeat(hurries=True), BAD_SERVICE])
+def test_attempts_at_a_bad_service_keep_its_other_replicas_and_the_way_back(second_attempt):
+    results = check(Project(), GOOD_SERVICE, BAD_SERVICE, second_attempt, RollBackService(hurries=True))
+    assert "0 of 3 tasks running the new version, and 2 the old one" in results[2].error
 
 
-@not_fixed
 def test_the_outage_of_one_release_does_not_excuse_the_next():
-    check(Project(proxy=True, visitors=True), Deploy(), Deploy(flaw=Flaw.PORT), Deploy(flaw=Flaw.PAGE))
+    *_, last = check(BEHIND_PROXY, Deploy(), Deploy(flaw=Flaw.PORT, hurries=True), Deploy(flaw=Flaw.PAGE))
+    assert "GET /order answered 500" in last.error and "`swarm logs -p shop --requests`" in last.error
 
 
-@not_fixed
-def test_a_release_goes_forward_again_if_going_back_is_worse():
-    check(Project(proxy=True, worker=True, migration=True), Deploy(), Deploy(flaw=Flaw.DROP_AND_WORKER))
+@pytest.mark.parametrize("has_proxy", [True, False])
+def test_a_release_goes_forward_again_if_going_back_is_worse(has_proxy):
+    project = replace(SHOP, proxy=has_proxy)
+    _, release, rollback, repair = check(project, Deploy(), Deploy(flaw=Flaw.DROP_AND_WORKER), RollBack(), Deploy())
+    assert "went forward again" in release.error and "swarm volume restore" in release.error
+    assert (rollback.code, repair.code) == (1, 0) and "nothing was changed" in rollback.error
 
 
-@not_fixed
-def test_a_stuck_migration_is_named():
-    check(Project(migration=True), Deploy(), Deploy(flaw=Flaw.LOCK))
+def test_a_rollback_that_takes_the_site_down_is_undone():
+    *_, rollback = check(SHOP, Deploy(), Deploy(flaw=Flaw.DROP), RollBack())
+    assert "went forward again" in rollback.error
 
 
-@not_fixed
-def test_a_healthy_backend_on_another_port_goes_back_in_seconds():
-    check(BEHIND_PROXY, Deploy(), Deploy(flaw=Flaw.PORT))
+def test_a_stuck_migration_is_named_and_outlasts_the_next_release_until_the_user_ends_it():
+    steps = Deploy(), Deploy(flaw=Flaw.LOCK), Deploy(), FollowAdvice(), Deploy()
+    assert [it.code for it in check(Project(migration=True), *steps)] == [0, 1, 1, 0, 0]
+
+
+@pytest.mark.parametrize("flaw", [Flaw.PORT, Flaw.OLD_NAME])
+def test_a_backend_that_the_proxy_cannot_reach_goes_back_in_seconds(flaw):
+    _, release = check(SHOP, Deploy(), Deploy(flaw=flaw))
+    assert release.code == 1 and "the site answers as before" in release.error
+    assert "new schema" not in release.text and "volume restore" not in release.text
+
+
+def test_a_slow_backend_without_a_health_check_gets_its_time_also_in_a_return():
+    steps = Deploy(), Deploy(flaw=Flaw.SLOW), Deploy(flaw=Flaw.ERRORS)
+    _, slow, bad = check(Project(proxy=True, migration=True, visitors=True), *steps)
+    assert slow.code == 0 and "the site answers as before" in bad.error and "forward" not in bad.text
+
+
+def test_the_evidence_counts_the_requests_that_a_migration_has_failed():
+    _, release = check(SHOP, Deploy(), Deploy(flaw=Flaw.DROP))
+    assert release.code == 0 and "requests failed during the deployment" in release.text
+
+
+def test_an_old_version_that_the_migration_has_broken_excuses_no_broken_page():
+    _, release = check(replace(SHOP, proxy=False), Deploy(), Deploy(flaw=Flaw.DROP_AND_PAGE))
+    assert release.code == 1
+
+
+def test_status_reports_a_site_that_no_version_can_serve():
+    check(Project(migration=True), Deploy(), Deploy(flaw=Flaw.DROP_AND_CRASH))
+
+
+def test_a_smoke_test_that_waits_for_a_broken_service_does_not_delay_the_failure():
+    project = Project(proxy=True, migration=True, smoke_test=True, healthcheck=True)
+    check(project, Deploy(), Deploy(flaw=Flaw.DROP_AND_CRASH), Deploy(flaw=Flaw.PORT, renames="web"))
+
+
+def test_a_lost_entry_of_the_history_does_not_switch_the_site_check_off():
+    fault = Fault(Strike.ERROR, 1, writes=True)
+    _, release = check(BEHIND_PROXY, Deploy(), Deploy(flaw=Flaw.ERRORS, fault=fault))
+    assert release.struck.endswith("/deployments") and release.code == 1
+
+
+def test_a_return_is_called_the_old_version():
+    _, release = check(replace(BEHIND_PROXY, is_near=True), Deploy(), Deploy(flaw=Flaw.ERRORS))
+    assert "the old version serves" in release.text.partition("Rolling back")[2]
+
+
+def test_a_first_release_fails_in_words_while_a_job_still_waits_for_its_turn():
+    project = Project(proxy=True, healthcheck=True, migration=True, scheduled_job=True, smoke_test=True)
+    (release,) = check(project, Deploy(flaw=Flaw.ERRORS), seed=107)
+    assert release.code == 1

@@ -13,6 +13,7 @@ from swarm_agent.manager.ends import records as end_records
 from swarm_agent.model.errors import BadRequest
 from swarm_agent.model.levels import V0_8
 from swarm_agent.model.stack.deployments import (
+    Aftermath,
     Beginning,
     Deployment,
     DeploymentBackup,
@@ -73,14 +74,16 @@ async def end(context: Context) -> Response:
     ending = context.request.json(Ending)
     if ending.allowed:
         await context.store.update(lambda tx: history.note_allowed(tx, context.term, ending.allowed))
-    return json_response(await _finish(context.store, context.term, ending.result, ending.whole))
+    return json_response(await _finish(context.store, context.term, ending.result, ending.whole, ending.aftermath))
 
 
-async def _finish(store: Store, id_: str, result: DeploymentResult, whole: bool = False) -> Deployment:
+async def _finish(
+    store: Store, id_: str, result: DeploymentResult, whole: bool = False, aftermath: Aftermath | None = None
+) -> Deployment:
     view = await store.read()
     services = history.services_of(view, history.find(view, id_).stack) if result in history.RESTORABLE else []
     await asyncio.gather(*(store.update(partial(history.keep, id_, service)) for service in services))
-    return await store.update(lambda tx: history.finish(tx, id_, result, whole))
+    return await store.update(lambda tx: history.finish(tx, id_, result, whole, aftermath))
 
 
 async def forget(context: Context) -> Response:

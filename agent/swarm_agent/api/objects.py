@@ -267,6 +267,7 @@ async def update_service(context: Context) -> Response:
             registry_auth_from=request.query.get("registryAuthFrom", ""),
             gossip_port=context.manager.gossip_port,
             shares_routes=request.flag("shareRoutes"),
+            keeps_previous=request.flag("keepPrevious"),
         )
     )
     return json_response({"Warnings": service_warnings(context.store.view(), service) or None})

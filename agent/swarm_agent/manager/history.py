@@ -5,6 +5,7 @@ The services of a stack may exceed a log entry. So `keep` stores each by itself,
 
 from __future__ import annotations
 
+import itertools
 import random
 from collections.abc import Iterator
 
@@ -15,16 +16,18 @@ from swarm_agent.model.backup.backups import BackupState, JobAction
 from swarm_agent.model.base import encode
 from swarm_agent.model.errors import BadRequest, Conflict, NotFound
 from swarm_agent.model.ids import new_id
-from swarm_agent.model.levels import V0_6, V0_7, V0_8, V0_9
-from swarm_agent.model.objects import AnswerCheck, CheckState, Config, Network, Secret, Service
+from swarm_agent.model.levels import V0_6, V0_7, V0_8, V0_9, V0_10
+from swarm_agent.model.objects import AnswerCheck, CheckState, Config, Network, Secret, Service, Task
 from swarm_agent.model.requests import IPAMRequest, IPAMRequestConfig, NetworkCreateRequest
 from swarm_agent.model.service.depends_on import STACK
+from swarm_agent.model.service.extensions import CRON
 from swarm_agent.model.specs import NetworkSpec, ServiceSpec
 from swarm_agent.model.stack.deployments import (
     ABANDONED,
     KEPT,
     LISTED,
     MOST_BACKUPS,
+    Aftermath,
     Beginning,
     CommitLineage,
     Deployment,
@@ -46,10 +49,12 @@ from swarm_client.rules.words import to_one_line
 from .control import levels
 from .control.names import validate_object_name
 from .control.site_pages import list_page_configs
+from .predicates import is_live, is_running
 from .variable_expiry import begin_expiry, note_outside_data
 from .volumes import records
 
 RESTORABLE = (DeploymentResult.SUCCEEDED, DeploymentResult.SUBMITTED, DeploymentResult.FOUND)
+UNFINISHED = (DeploymentResult.RUNNING, DeploymentResult.INTERRUPTED, DeploymentResult.FAILED)
 _LONGEST = 200  # characters of a user or commit
 _LONGEST_SOURCE = 5000
 _LONGEST_INPUTS = 100_000
@@ -65,6 +70,29 @@ def services_of(view: Reader, stack: str) -> list[Service]:
     return [
         it for it in view.all(Service) if it.spec.labels.get(STACK) == stack and it.spec.name.startswith(f"{stack}_")
     ]
+
+
+def list_unsettled(view: Reader, stack: str) -> list[Deployment]:
+    """Return the entries since the stack has last been at rest on a version that works, newest first."""
+
+    def is_unsettled(entry: Deployment) -> bool:
+        return entry.result in UNFINISHED and (not entry.whole or entry.aftermath is Aftermath.DOWN)
+
+    return list(itertools.takewhile(is_unsettled, reversed(of_stack(view, stack))))
+
+
+def find_starter(view: Reader, job: Service) -> Deployment | None:
+    """Return the deployment that has started a job which still runs, unless it has succeeded."""
+    if job.job_status is None or CRON in job.spec.labels or not job.job_status.last_execution:
+        return None
+    if not any(is_live(task) and is_running(task) for task in view.find(Task, service_id=job.id)):
+        return None
+    started = parse_rfc3339(job.job_status.last_execution)
+    earlier = [it for it in of_stack(view, job.spec.labels.get(STACK, "")) if parse_rfc3339(it.created_at) <= started]
+    if not earlier or earlier[-1].result not in UNFINISHED:
+        return None
+    is_within = earlier[-1].result is DeploymentResult.RUNNING or started <= parse_rfc3339(earlier[-1].updated_at)
+    return earlier[-1] if is_within else None
 
 
 def find(view: Reader, id_: str) -> Deployment:
@@ -232,12 +260,15 @@ def _request_for(spec: NetworkSpec) -> NetworkCreateRequest:
     )
 
 
-def finish(tx: Tx, id_: str, result: DeploymentResult, whole: bool = False) -> Deployment:
+def finish(
+    tx: Tx, id_: str, result: DeploymentResult, whole: bool = False, aftermath: Aftermath | None = None
+) -> Deployment:
     """A deployment that repeats the one before takes its place among the kept ones. Raises NotFound, Conflict."""
     if result is DeploymentResult.RUNNING:
         raise BadRequest("running is not a valid final result of a deployment")
     whole = whole and result not in RESTORABLE and levels.current(tx) >= V0_9
-    ended = replace(find_running(tx, id_), result=result, whole=whole)
+    aftermath = aftermath if result is DeploymentResult.FAILED and levels.current(tx) >= V0_10 else None
+    ended = replace(find_running(tx, id_), result=result, whole=whole, aftermath=aftermath)
     ended = replace(ended, baseline=_hand_on_baseline(ended), site=None)
     if levels.current(tx) >= V0_8:
         ended = replace(ended, evidence=_collect_evidence(tx, ended) | ended.evidence)

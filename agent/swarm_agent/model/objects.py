@@ -129,7 +129,7 @@ class AnswerCheck(Object, frozen=True):
     started_at: str = always(str)
     at_once: bool = False  # all replicas switch together
     rechecks: bool = False  # it has failed without a version to return to, and passes when the tasks answer
-    excused: bool = False  # with `rechecks`: the old version failed too, so clients need only warn
+    excused: bool = False  # it fails, but the old version failed too, so clients need only warn
     never_worked: bool = False  # the old version had failed its own check, so its failures excuse nothing
     doubtful: bool = False  # it has passed, but the evidence deserves a warning
 

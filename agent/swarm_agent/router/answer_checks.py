@@ -310,6 +310,7 @@ class AnswerChecks:
         self._servers: Mapping[str, Sequence[Server]] = {}
         self._runs: dict[str, _CheckRun] = {}
         self._past = RecentPast()
+        self._disturbed: dict[str, Tally] = {}  # the requests of each service since it is disturbed
 
     def order(self, orders: AnswerCheckOrders) -> None:
         """Take the leader's complete orders."""
@@ -333,7 +334,13 @@ class AnswerChecks:
 
     def count(self, growth: Mapping[str, Tally]) -> None:
         """Add each task's requests since the last call."""
-        self._past.add(growth, _now())
+        # The first requests that are added after an order came before it, so they still belong to the past.
+        known = {key: task_ids for key, task_ids in self._orders.disturbed.items() if key in self._disturbed}
+        self._past.add(growth, _now(), paused={task_id for task_ids in known.values() for task_id in task_ids})
+        earlier, self._disturbed = self._disturbed, dict.fromkeys(self._orders.disturbed, Tally())
+        for service_id, task_ids in known.items():
+            added = (growth[task_id] for task_id in task_ids if task_id in growth)
+            self._disturbed[service_id] = sum(added, earlier[service_id])
         for run in self._runs.values():
             if run.counts is not None:
                 run.counts.add(run.order, growth)
@@ -341,9 +348,13 @@ class AnswerChecks:
     async def stop(self) -> None:
         await end(*(job for run in self._runs.values() for job in run.jobs))
 
+    def _complete_findings(self, run: _CheckRun) -> AnswerFindings:
+        disturbed = self._disturbed.get(run.order.service_id) if run.order.of_site else None
+        return run.findings if disturbed is None else replace(run.findings, disturbed=disturbed)
+
     def _report(self) -> None:
         runs = self._runs.values()
-        self._publish(AnswerReport(findings={run.order.id: run.findings for run in runs}))
+        self._publish(AnswerReport(findings={run.order.id: self._complete_findings(run) for run in runs}))
         updates = [run for run in runs if not run.order.of_site]
         usable = {task_id for run in updates for task_id in (*run.order.old, *filter(run.has_passed, run.order.new))}
         probed = frozenset({listener.key: listener for run in runs for listener in run.listeners}.values())

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import re
 from collections import deque
-from collections.abc import Iterable, Mapping
+from collections.abc import Container, Iterable, Mapping
 
 from swarm_agent.model.routing.answer_checks import AnswerCheckOrder, AnswerFindings, Tally
 
@@ -48,12 +48,16 @@ class RecentPast:
         self._tasks: dict[str, tuple[float, float, float]] = {}  # requests, failures and seconds
         self._time = 0.0
 
-    def add(self, growth: Mapping[str, Tally], now: float) -> None:
-        """Add the requests of all tasks since the last call. A task that is missing is forgotten."""
+    def add(self, growth: Mapping[str, Tally], now: float, paused: Container[str] = ()) -> None:
+        """Add the requests of all tasks since the last call. A task that is missing is forgotten, and the past of a
+        `paused` one stays as it is."""
         elapsed = now - self._time
         weight = 0.5 ** (elapsed / HALF_LIFE)
         earlier, self._tasks, self._time = self._tasks, {}, now
         for task_id, tally in growth.items():
+            if task_id in paused:
+                self._tasks[task_id] = earlier.get(task_id, (0.0, 0.0, 0.0))
+                continue
             requests, failed, seconds = (weight * value for value in earlier.get(task_id, (0.0, 0.0, 0.0)))
             self._tasks[task_id] = (requests + tally.requests, failed + tally.failed, seconds + min(elapsed, HALF_LIFE))
 
@@ -119,7 +123,8 @@ class AnswerCounts:
         for path, tally in paths.items():
             earlier = self._first_paths.get(path, Tally()).failed
             failed = tally.failed - earlier if tally.failed >= earlier else tally.failed  # a reload empties the table
-            good = max(tally.requests - tally.failed - earlier, 0)  # earlier failures use up good answers
+            # The old version's failures use up good answers. The table also has those of failed releases.
+            good = max(tally.requests - tally.failed - min(earlier, self._before.failed), 0)
             counted = min(failed, FAILURES_PER_GOOD_ANSWER * good + (0 if earlier else 1))
             credible += counted
             if not earlier:

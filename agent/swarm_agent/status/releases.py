@@ -1,4 +1,4 @@
-"""The problems of releases: one that has stayed half deployed, and one whose tasks fail after its watch."""
+"""The problems of releases: one that has stayed half deployed, has left a job behind, or fails after its watch."""
 
 from __future__ import annotations
 
@@ -14,17 +14,17 @@ from swarm_agent.model.objects import Config, Service
 from swarm_agent.model.service.depends_on import STACK
 from swarm_agent.model.service.extensions import follows_compose
 from swarm_agent.model.specs import ServiceSpec, TaskSpec
-from swarm_agent.model.stack.deployments import Deployment, DeploymentResult, KeptService
+from swarm_agent.model.stack.deployments import Aftermath, Deployment, DeploymentResult, KeptService
 from swarm_agent.model.times import SECOND, parse_rfc3339
 from swarm_agent.store.view import Reader
+from swarm_client.rules.job_labels import describe_left_job
 from swarm_client.rules.locks import name_lock
 
-from .schema import DeploymentRow, Problem
+from .schema import DeploymentRow, Problem, ServiceRow
 
 SUSPECT_PERIOD = 24 * 3600 * SECOND
 """How long a deployment is the likely cause when tasks fail."""
 _LOCK_EXPIRY = 30 * SECOND
-_UNFINISHED = (DeploymentResult.RUNNING, DeploymentResult.INTERRUPTED, DeploymentResult.FAILED)
 
 
 def is_locked(view: Reader, stack: str, now: int) -> bool:
@@ -33,22 +33,48 @@ def is_locked(view: Reader, stack: str, now: int) -> bool:
 
 
 def find_problems(view: Reader, newest: Iterable[DeploymentRow], now: int) -> Iterator[Problem]:
-    """Yield a problem for each Compose project whose `newest` deployment was neither finished nor rolled back."""
-    for row in (it for it in newest if it.result in _UNFINISHED and levels.current(view) >= V0_9):
-        entry = view.get(Deployment, row.id)
-        if entry is None or entry.whole or is_locked(view, row.stack, now):
+    """Yield a problem for each Compose project that a failed or interrupted deployment has not left as it was."""
+    for row in (it for it in newest if it.result not in history.RESTORABLE and levels.current(view) >= V0_9):
+        entries = history.of_stack(view, row.stack)
+        good = next((it for it in reversed(entries) if it.kept), None)
+        failed = [it for it in entries if good and it.number > good.number and it.result in history.UNFINISHED]
+        if good is None or not failed or is_locked(view, row.stack, now):
             continue
-        good = next((it for it in reversed(history.of_stack(view, row.stack)) if it.kept), None)
-        if good is not None and (changed := _list_changed_services(view, good)):
-            ending = "has failed" if row.result == DeploymentResult.FAILED else "was interrupted"
+        if (found := _describe_release(view, good, failed)) and history.services_of(view, row.stack):
+            name = f"stack {row.stack}"
             yield Problem(
-                kind="cluster",
-                id=f"release-{row.stack}",
-                name=f"stack {row.stack}",
-                text=f"stack {row.stack} may run parts of two releases",
-                reason=f"deployment {row.number} {ending} after it had changed {', '.join(changed)}; "
-                f"`swarm rollback -p {row.stack}` restores deployment {good.number}, and `swarm deploy` tries again",
+                kind="cluster", id=f"release-{row.stack}", name=name, text=f"{name} {found[0]}", reason=found[1]
             )
+
+
+def _describe_release(view: Reader, good: Deployment, failed: list[Deployment]) -> tuple[str, str] | None:
+    """Return what is wrong after the deployments that have `failed` since the `good` one, and why."""
+    last, stack = next((it for it in reversed(failed) if it.aftermath), failed[-1]), good.stack
+    if last.aftermath is Aftermath.DOWN:
+        fact = f"its site did not work when deployment {last.number} ended"
+        advice = f"`swarm logs -p {stack} --requests` shows failed requests, and `swarm deploy` checks it again"
+        return "may not work", f"{fact}; {advice}"
+    if last.aftermath is Aftermath.FORWARD:
+        fact = f"deployment {last.number} has failed, and deployment {good.number} does not work after a migration"
+        return "runs parts of a failed release", f"{fact}; correct the release, and run `swarm deploy`"
+    if last.whole or not (changed := _list_changed_services(view, good)):
+        return None
+    ending = "has failed" if last.result == DeploymentResult.FAILED else "was interrupted"
+    fact = f"deployment {last.number} {ending} after it had changed {', '.join(changed)}"
+    advice = f"`swarm rollback -p {stack}` restores deployment {good.number}, and `swarm deploy` tries again"
+    return "may run parts of two releases", f"{fact}; {advice}"
+
+
+def find_left_jobs(view: Reader, rows: Iterable[ServiceRow], now: int) -> Iterator[Problem]:
+    """Yield a problem for each job that has outlived its deployment. Only a user may end a migration."""
+    for row in (it for it in rows if it.stack and it.mode.endswith("-job") and it.running > it.completed):
+        job = view.get(Service, row.id)
+        entry = history.find_starter(view, job) if job is not None else None
+        if entry is None or (entry.result is DeploymentResult.RUNNING and is_locked(view, row.stack, now)):
+            continue
+        command = f"`swarm down -p {row.stack} {row.name.removeprefix(f'{row.stack}_')}`"
+        text = f"it still runs, although deployment {entry.number} has ended"
+        yield Problem(kind="service", id=row.id, name=row.name, text=text, reason=describe_left_job(command))
 
 
 def _list_changed_services(view: Reader, good: Deployment) -> list[str]:

@@ -216,6 +216,7 @@ class OverviewTracker:
         problems += moves.find_problems(view, now)
         newest = (list(rows.values())[-1] for rows in self._deployments.groups.values())
         problems += releases.find_problems(view, newest, now)
+        problems += releases.find_left_jobs(view, (it.row for it in services if it.problem is None), now)
         problems.sort(key=lambda one: (one.severity != "bad", _RANKS.get(one.kind, 0), one.name))
         busy = sum(service.busy for service in services)
         state = problems[0].severity if problems else "busy" if busy else "ok"

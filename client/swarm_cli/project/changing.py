@@ -14,10 +14,12 @@ from swarm_client.deploy.changes import Change, Plan
 from swarm_client.deploy.data import writes
 from swarm_client.deploy.deployed import read_deployed
 from swarm_client.deploy.desired import Options
+from swarm_client.deploy.retreat import Move, Retreat
 from swarm_client.deploy.reviewing import settle_findings
 from swarm_client.deploy.rollout.applying import Applier
 from swarm_client.deploy.rollout.lock import hold_lock, identify_user
 from swarm_client.deploy.rollout.rolling import Rollout
+from swarm_client.deploy.rollout.site import begin_site_check
 from swarm_client.deploy.run import Outcome
 from swarm_client.resources.history import Recorder
 from swarm_client.resources.kills import KillWatch
@@ -33,6 +35,7 @@ class Changing:
 
     def __init__(self, session: Session, stack: Stack, lock: bool = True) -> None:
         self._output, self._options = session.output, Options(timeout=session.options.timeout)
+        self._uses_key = session.manager.uses_key
         self._access, self.outcome = Access(stack.client, False, self._options.timeout), Outcome()
         self._consent = read_consent(session.options)
         session.callback(self._output.warn, self.outcome.warnings)
@@ -77,6 +80,23 @@ class Changing:
         except ClientError:
             self.warn_of_kills()
             raise
+        self._report(rollout)
+
+    def begin_retreat(self, recorder: Recorder, logins: bool) -> Retreat:
+        """Let the cluster note what the site answers, before a rollback. Raises ClientError."""
+        site = begin_site_check(self._access.client, self.state, recorder.entry_id)
+        options = replace(self._options, uses_key=self._uses_key)
+        return Retreat(self._access, self._applier(logins), options, site, self._output.progress, self._output.line)
+
+    def note_move(self, move: Move) -> None:
+        """Take the result of a rollback's changes."""
+        self._rollout, self.outcome.statuses = move.rollout, move.rollout.statuses
+        if move.error is None:
+            self._report(move.rollout)
+        else:
+            self.warn_of_kills()
+
+    def _report(self, rollout: Rollout) -> None:
         self.warn_of_kills()
         self._output.warn(rollout.list_doubts())
         self.outcome.addresses = rollout.addresses
@@ -92,11 +112,11 @@ class Changing:
         self._rollout.confirm_services(self._output.progress)
 
     @contextlib.contextmanager
-    def recorded(self, success: str, origin: Origin) -> Iterator[None]:
+    def recorded(self, success: str, origin: Origin) -> Iterator[Recorder]:
         """Make the block an entry of the history."""
         origin = replace(origin, user=identify_user())
         recorder = Recorder(self._access.client, self.state.stack, origin, self.outcome.warnings, self.state.history)
         recorder.allowed = self._consent.waived
         with recorder.record_result(success):
             recorder.begin()
-            yield
+            yield recorder

@@ -3,31 +3,35 @@
 from __future__ import annotations
 
 import argparse
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from functools import partial
 
 from swarm_cli.arguments import Commands, add_allow, add_timeout, add_verb, positive
 from swarm_cli.output import Output
 from swarm_cli.session import Session
 from swarm_client.api.answers import Json
+from swarm_client.api.errors import ClientError
 from swarm_client.deploy.changes import NO_IMAGE, NOT_APPLIED, DeclareService, Plan
 from swarm_client.deploy.checking import ask_cluster
 from swarm_client.deploy.checks import comebacks, databases, hosts_in_use, uploads
 from swarm_client.deploy.checks.variables import OLD_VALUE
 from swarm_client.deploy.data import folder_reading, new_volumes
 from swarm_client.deploy.data.backup_plans import advise_data_restore
+from swarm_client.deploy.deployed import read_deployed
 from swarm_client.deploy.desired import prefix_service
 from swarm_client.deploy.image.images import find_built_services, is_available
 from swarm_client.deploy.image.spares import await_spares
 from swarm_client.deploy.kept import as_deployed
 from swarm_client.deploy.plan.staying import find_staying
 from swarm_client.deploy.reading import add_survey
+from swarm_client.deploy.retreat import Move, Retreat, describe_forward
 from swarm_client.deploy.returning import describe_staying, prepare_rollback
-from swarm_client.deploy.rollback import choose_deployment
+from swarm_client.deploy.rollback import choose_deployment, find_newer_jobs
 from swarm_client.deploy.rollout.fetching import pull_to_manager
 from swarm_client.deploy.rollout.lock import identify_user
+from swarm_client.deploy.rollout.running_jobs import describe_running_jobs
 from swarm_client.deploy.run import await_urls
-from swarm_client.deploy.state import list_folder_images
+from swarm_client.deploy.state import State, list_folder_images
 from swarm_client.project.inputs import identify_checkout
 from swarm_client.project.plan_text import format_addresses, format_plan
 from swarm_client.resources import history, patch
@@ -117,8 +121,17 @@ def _roll_back(session: Session, options: argparse.Namespace, output: Output, re
         output.line("Nothing was changed.")
         return
     output.confirm("Roll back?", options.yes or not plan.changes)
-    with changing.recorded("succeeded", Origin(commit=entry.commit, restores=entry.number)):
-        changing.apply(plan, logins=bool(needing_logins) and not options.no_registry_auth)
+    with changing.recorded("succeeded", Origin(commit=entry.commit, restores=entry.number)) as recorder:
+        retreat = changing.begin_retreat(recorder, logins=bool(needing_logins) and not options.no_registry_auth)
+        changing.note_move(move := retreat.move(state, plan))
+        jobs = describe_running_jobs(stack.client, stack.name)
+        if move.error is not None or move.site_fails:
+            # A number says that the user wants this version, perhaps before a restore of its data.
+            may_undo = options.number is None and not jobs and bool(find_newer_jobs(kept, state))
+            lines = _end_failure(retreat, move, state, kept, staying if may_undo else None, recorder, is_repair)
+            raise ClientError("\n".join([*lines, *jobs, *(data_advice if move.is_refuted else ())]))
+        retreat.finish(move)
+    output.warn([*jobs, *([] if move.site_works else move.lines)])
     restored = [it for it in stack.listed() if stack.short(it) in plan.needs]
     output.warn(folder_reading.check_merged_files(stack.client, stack.name, restored))
     output.warn(await_spares(stack.client, changing.state, options.timeout, tell=output.line))
@@ -130,6 +143,38 @@ def _roll_back(session: Session, options: argparse.Namespace, output: Output, re
     output.heading(f"Stack {stack.name} runs deployment {entry.number}{exceptions}")
     output.diff(format_addresses(outcome.addresses, outcome.urls, stack.name))
     output.diff(f"  {line}" for line in data_advice)
+
+
+def _end_failure(
+    retreat: Retreat,
+    move: Move,
+    state: State,
+    kept: dict[str, Json],
+    spared: Collection[str] | None,
+    recorder: history.Recorder,
+    is_repair: bool,
+) -> list[str]:
+    """Undo a rollback that is worse, unless `spared` is None, and return the lines of the error."""
+    before = {name: service["Spec"] for name, service in state.services.items()}
+    if move.is_refuted and spared is not None and move.rollout.list_specs():
+        if forward := retreat.go_forward(state.stack, move, [before], spared):
+            recorder.is_whole, recorder.aftermath = True, history.FORWARD if is_repair else ""
+            return ["the rollback is undone", *describe_forward(move, forward)]
+        retreat.tell("The newer version is no better. Rolling back again.")
+        present = read_deployed(retreat.access, state.stack)
+        move = retreat.move(*prepare_rollback(retreat.access.client, present, kept, retreat.options.uses_key, spared))
+    if move.error is not None:
+        return [str(move.error)]
+    retreat.finish(move)
+    if is_repair:
+        recorder.is_whole = True
+        recorder.aftermath = (
+            history.DOWN if move.site_fails and not describe_running_jobs(retreat.access.client, state.stack) else ""
+        )
+        return ["the services are rolled back", *move.lines]
+    good = history.find_last_success(state.history)
+    advice = [f"`swarm rollback -p {state.stack} {good.number}` goes forward again."] if good.kept else []
+    return ["the services are rolled back", *move.lines, *advice]
 
 
 def _missing_images(services: Services, plan: Plan) -> Iterator[Finding]:

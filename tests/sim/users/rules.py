@@ -107,6 +107,10 @@ class StackRules:
             # Only some services of a broken stack may be refused, or fail because of the others.
             is_possible = is_whole or (act.before.declared == self._home and wanted.keys() <= self._home.keys())
             is_possible = is_possible and (is_whole or "/" in act.before.pages)
+            # The cluster starts no new version of a service while the migration that it needs has failed.
+            is_possible = is_possible and (
+                is_whole or "job migrate to complete: it failed" not in result.error.replace(f"{STACK}_", "")
+            )
             require(not (version.is_good and is_possible), 6, "a good release has failed")
             self._judge_failure(act, wanted)
         if act.is_undisturbed and has_stuck_migration(after):
@@ -146,10 +150,10 @@ class StackRules:
             if restored is not None:  # else the cluster has found it, as a stack that had no history
                 require(after.runs(restored), 1, "a rollback has not restored its version", after.running)
             require("/" in after.pages or "/" not in act.before.pages, 1, "a rollback has taken the site down")
-        if self._has_failed and number is None and last_good and act.is_undisturbed and "--allow" not in result.error:
-            if can_serve(last_good, after.schema):
-                has_returned = result.code == 0 and after.declared == last_good
-                require(has_returned, 2, "a rollback has not given the last good version", after.declared)
+        is_repair = self._has_failed and number is None and act.is_undisturbed and "--allow" not in result.error
+        if is_repair and last_good and can_serve(last_good, after.schema):
+            has_returned = result.code == 0 and after.declared == last_good
+            require(has_returned, 2, "a rollback has not given the last good version", after.declared)
         if result.code and number is None and act.is_undisturbed and "/" in act.before.pages:
             require("/" in after.pages, 3, "a failed rollback has left the site down")
         self._note_ending(act)

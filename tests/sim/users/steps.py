@@ -9,6 +9,7 @@ from dataclasses import dataclass, fields, replace
 
 from swarm_agent.model.stack.previews import Preview as StoredPreview
 from swarm_agent.model.stack.variables import Variable
+from swarm_client.resources.stack_variables import encode_option
 
 from .project import STACK, VOLUME, Flaw, Version
 from .rules import has_stuck_migration, require
@@ -101,8 +102,19 @@ class Deploy(Command):
             wanted, options = {name: wanted[name]}, {"services": [name], "no_deps": True}
             line = f"deploy --timeout {TIMEOUT} --no-deps {name}"
         options |= {"name": STACK, "mode": "compose", "file": "compose.yaml", "wait_timeout": TIMEOUT}
-        act = await user.act(self.choose(user, line, "swarm_stack", **options))
+        act = await user.act(self.choose(user, line, "swarm_stack", **options), may_wait=self._looks_slow(user, wanted))
         user.rules.judge_deploy(act, wanted, user.version, is_whole="prune" in options)
+
+    @staticmethod
+    def _looks_slow(user, wanted):
+        """Return whether nobody can tell a wrong port from a slow start, which gets more time than TIMEOUT.
+
+        A backend without a health check may still be starting. So may a new proxy: some images hold nginx and the
+        application together.
+        """
+        has_new_proxy = "front" in wanted and wanted["front"] != look(user.cluster).declared.get("front")
+        is_unclear = user.project.proxy and (has_new_proxy or not user.project.healthcheck)
+        return is_unclear and Flaw.PORT in user.version.flaws
 
 
 @step
@@ -199,7 +211,7 @@ class SetVariable(Command):
 
     async def execute(self, user):
         value = f"banner{user.count()}"
-        options = {"stack": STACK, "variables": {"BANNER": value}}
+        options = {"stack": STACK, "contents": encode_option({"BANNER": [value, []]})}
         act = await user.act(self.choose(user, f"env set -p {STACK} BANNER={value}", "swarm_env", **options))
         if any(it.data == value for it in user.cluster.view.all(Variable)):
             user.banner = value
@@ -214,10 +226,12 @@ class Down(Command):
     async def execute(self, user):
         options = {"name": STACK, "state": "absent", "wait_timeout": TIMEOUT}
         had_data = [VOLUME in host.disk.data for host in user.cluster.hosts.values()]
-        command = self.choose(user, f"down --yes --timeout {TIMEOUT}", "swarm_stack", **options)
+        command = self.choose(user, f"down -p {STACK} --yes --timeout {TIMEOUT}", "swarm_stack", **options)
         act = await user.act(command, may_end_migration=True)
         require(act.result.code or not act.after.declared, 1, "exit code 0, but services remain")
-        require(act.result.code == 0 or not act.is_undisturbed, 6, "a stack cannot be taken down")
+        require(
+            act.result.code == 0 or not (act.is_undisturbed and act.before.declared), 6, "a stack cannot be taken down"
+        )
         has_data = [VOLUME in host.disk.data for host in user.cluster.hosts.values()]
         require(any(has_data) or not any(had_data), 8, "down has deleted data")
         user.rules.note_removal(act)
@@ -285,6 +299,7 @@ class DeclareService(Command):
     async def execute(self, user):
         image, action = user.service_version.image, "rollback" if user.project.rolls_back else "pause"
         options = {"name": SERVICE, "image": image, "args": ["web"], "replicas": 3, "wait_timeout": TIMEOUT}
+        options["healthcheck"] = {"test": ["CMD", "check"]}
         command = user.terminal.play("swarm_service", self.fault, update_config={"failure_action": action}, **options)
         # A first version has no update that could pause, and Swarm restarts its tasks for ever.
         act = await user.act(command, stack="", may_wait=not user.service_rules.has_good_version)

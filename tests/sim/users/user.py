@@ -32,6 +32,7 @@ class User:
     async def begin(self):
         """Give the cluster another stack."""
         self.terminal.write("backups", "password")
+        self.terminal.write("token", "token 0")
         blog = {"image": "nginx:1", "command": "db"}
         self.terminal.write("blog.yaml", {"services": {"db": blog}})
         result = await self.terminal.play("swarm_stack", name=NEIGHBOUR, file="blog.yaml", wait=False)

@@ -295,11 +295,11 @@ async def test_an_entry_has_the_evidence_of_the_checks_that_began_during_it(shop
 
 
 @pytest.mark.parametrize("image", ["web:1", "web:2"])
-async def test_a_rollback_says_when_the_schema_is_newer(shop, image):
+async def test_a_rollback_says_when_a_newer_job_has_run(shop, image):
     for version, its_image in ((1, "web:1"), (2, image)):
         await shop.deploy(version, {"migrate": {"image": its_image, "deploy": {"mode": "replicated-job"}}})
     job = shop.door.store.view().by_name(Service, "shop_migrate")
     done = TaskStatus(state=TaskState.COMPLETE)
     task = Task(id="t", service_id=job.id, spec=job.spec.task_template, service_labels=job.spec.labels, status=done)
     await shop.door.store.update(lambda tx: tx.create(task))
-    assert ("new schema" in await shop("rollback --dry-run")) == (image == "web:2")
+    assert ("is not undone" in await shop("rollback --dry-run")) == (image == "web:2")

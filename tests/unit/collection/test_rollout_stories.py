@@ -174,7 +174,7 @@ def test_a_rollback_for_bad_answers_reports_the_evidence_the_new_log_and_the_sch
             migrate=lambda _age: make_scene(make_task("job", "complete", "complete"), mode="ReplicatedJob"),
             web=lambda age: undone if age > 3 else make_scene(update="updating"),
         )
-    for text in ("rolled back; / answered 500", "the log of new", "old version of web now runs on the new schema"):
+    for text in ("rolled back; / answered 500", "the log of new", "is not undone, so the old version of web"):
         assert text in str(failure.value)
 
 

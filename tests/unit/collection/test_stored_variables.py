@@ -230,7 +230,7 @@ async def test_the_quoted_log_of_a_failed_task_has_no_stored_value(shop, monkeyp
     monkeypatch.setattr(rolling, "describe_failure", lambda *_: ["cannot connect to app:hunter@db"])
     for line in ("deploy --json", "rollback 1 --yes --json"):
         told = await shop(line, code=1)
-        assert "app:${PW}@db" in told and "hunter" not in told
+        assert "app:[the value of PW]@db" in told and "hunter" not in told
 
 
 async def test_a_variable_that_was_always_empty_stops_no_other_change(shop):

@@ -101,6 +101,7 @@ def update_service(
     registry_auth_from: str = "",
     gossip_port: int = DEFAULT_GOSSIP_PORT,
     shares_routes: bool = False,
+    keeps_previous: bool = False,
 ) -> Service:
     """Replace the spec of the service that `term` names, or with rollback="previous" swap it with the previous spec.
 
@@ -135,7 +136,7 @@ def update_service(
     else:
         if _is_forced(spec, service.spec):
             require_manual_runs(spec)
-        changed = with_new_spec(service, spec, tx.now)
+        changed = with_new_spec(service, spec, tx.now, keeps_previous=keeps_previous)
     previews.check_write(tx, changed, service)
     check_dependencies(tx, changed.spec, service.spec)
     routes.check_service(tx, changed.spec, service, shares_routes=shares_routes)
@@ -150,15 +151,17 @@ def update_service(
     return tx.update(replace(changed, version=service.version_read(version), registry_auth=auth))
 
 
-def with_new_spec(service: Service, spec: ServiceSpec, now: str) -> Service:
+def with_new_spec(service: Service, spec: ServiceSpec, now: str, *, keeps_previous: bool = False) -> Service:
     """Return the service after a user's update. A version whose answers have not passed their check does not become
-    the target of a rollback, and its check begins again."""
+    the target of a rollback, and its check begins again. With `keeps_previous`, neither does one whose update has not
+    completed. Swarm lacks that rule, so a client must ask for it."""
     check, state = service.answer_check, update_state(service)
     is_accepted = check is None or check.state is CheckState.PASSED or check.excused
     is_unproven = not is_accepted and not state.startswith("rollback")
     never_worked = check is not None and (check.rechecks or check.never_worked)
     previous, previous_version, status = service.spec, service.spec_version, None
-    if is_unproven and state in (UpdatePhase.UPDATING, UpdatePhase.PAUSED) and service.previous_spec is not None:
+    is_unfinished = state in (UpdatePhase.UPDATING, UpdatePhase.PAUSED)
+    if (is_unproven or keeps_previous) and is_unfinished and service.previous_spec is not None:
         previous, previous_version = service.previous_spec, service.previous_spec_version or Version()
         status = UpdateStatus(state=UpdatePhase.UPDATING, message="update in progress")  # even if no task is outdated
     return replace(

@@ -220,8 +220,8 @@ class AnswerCheckStep:
         self._plan.change_service(answer_check=begin_check(self._plan.service.spec, self._plan.now_text))
 
     def _pass(self, verdict: Verdict, evidence: str) -> None:
-        doubtful = verdict is not Verdict.GOOD
-        self._note(state=CheckState.PASSED, evidence=evidence, doubtful=doubtful, rechecks=False, excused=False)
+        doubtful, excused = verdict is not Verdict.GOOD, verdict is Verdict.EXCUSED
+        self._note(state=CheckState.PASSED, evidence=evidence, doubtful=doubtful, rechecks=False, excused=excused)
 
     def _fail(self, evidence: str, *, rechecks: bool, excused: bool = False) -> None:
         self._note(state=CheckState.FAILED, evidence=verdicts.add_remedy(evidence), rechecks=rechecks, excused=excused)

@@ -90,6 +90,7 @@ def merge_findings(reports: Sequence[AnswerFindings]) -> AnswerFindings:
         burst=sum((report.burst for report in reports), Tally()),
         new_silence=sum((report.new_silence for report in reports), Silence()),
         old_silence=sum((report.old_silence for report in reports), Silence()),
+        disturbed=sum((report.disturbed for report in reports), Tally()),
         counted=bool(reports) and all(report.counted for report in reports),
     )
 
@@ -222,6 +223,14 @@ def judge_traffic(findings: AnswerFindings, *, is_final: bool = False) -> Judgem
     return Judgement(Verdict.ODD, worst.evidence) if is_final and worst.verdict is Verdict.OPEN else worst
 
 
+def judge_cost(requests: Tally, usual: Tally) -> Judgement | None:
+    """Judge all requests since a deployment began. A migration or a start can fail some before any check counts."""
+    if requests.share <= MIN_FACTOR * usual.share:
+        return None
+    evidence = f"{requests.failed} of {format_count(requests.requests, 'request')} failed during the deployment"
+    return Judgement(Verdict.ODD if requests.failed >= MIN_FAILED else Verdict.GOOD, evidence)
+
+
 def _judge_silence(new: Silence, old: Silence) -> Verdict:
     """Only a request that its client has abandoned has failed. One that still waits may be a long poll."""
     usual, abandoned = Tally(old.sent, old.unanswered), Tally(new.sent, new.abandoned)
@@ -236,7 +245,8 @@ def _judge_failures(findings: AnswerFindings) -> Judgement:
     new = findings.new - Tally(excused, excused)
     old = findings.before + findings.old
     evidence = _describe_traffic(findings.new, excused, old)
-    if not _exceeds(new, old):
+    # The old version's failures during the check would hide that the new one is worse than the site has been.
+    if not _exceeds(new, old) and not (findings.old.failed >= IN_A_ROW and _is_clearly_worse(new, findings.before)):
         is_high = findings.new.share >= WARNING_SHARE or _exceeds(findings.new, old)
         is_odd = findings.new.failed >= MIN_FAILED and is_high
         return Judgement(Verdict.ODD if is_odd else Verdict.GOOD, evidence)
@@ -247,6 +257,10 @@ def _judge_failures(findings: AnswerFindings) -> Judgement:
     lasting = new - findings.burst  # one short outage decides nothing
     is_worse = lasting.failed >= MIN_FAILED and _exceeds(lasting, old) and _bound_chance(lasting, usual) < MAX_CHANCE
     return Judgement(Verdict.BAD if is_worse else Verdict.OPEN, evidence)
+
+
+def _is_clearly_worse(new: Tally, old: Tally) -> bool:
+    return new.failed >= MIN_FAILED and _exceeds(new, old) and _bound_chance(new, old) < MAX_CHANCE
 
 
 def _exceeds(new: Tally, old: Tally) -> bool:

@@ -31,7 +31,7 @@ from swarm_agent.model.routing.answer_checks import (
     pair_probes,
     recall_old_version,
 )
-from swarm_agent.model.routing.routes import is_router
+from swarm_agent.model.routing.routes import HOST, is_router
 from swarm_agent.model.service.depends_on import STACK
 from swarm_agent.model.stack.deployments import Deployment
 from swarm_agent.model.stack.site_checks import Baseline
@@ -44,14 +44,30 @@ def compute_orders(view: Reader, node: Node) -> AnswerCheckOrders | None:
         return None
     answer_checks: list[AnswerCheckOrder] = []
     standby: list[str] = []
+    disturbed: dict[str, tuple[str, ...]] = {}
     for service in sorted(view.find(Service, routed="yes"), key=lambda service: service.id):
         tasks = [task for task in view.find(Task, service_id=service.id) if not has_ended(task)]
         standby += (task.id for task in tasks if task.standby)
+        if _is_disturbed(view, service.spec.labels.get(STACK, "")):
+            disturbed[service.id] = tuple(sorted(task.id for task in tasks))
         if is_being_checked(service):
             answer_checks.append(_describe_check(view, service, tasks))
     for entry in sorted(view.find(Deployment, probed="yes"), key=lambda entry: entry.id):
         answer_checks += list_site_orders(view, entry)
-    return AnswerCheckOrders(answer_checks=tuple(answer_checks), standby=tuple(sorted(standby)))
+    return AnswerCheckOrders(answer_checks=tuple(answer_checks), standby=tuple(sorted(standby)), disturbed=disturbed)
+
+
+def _is_disturbed(view: Reader, stack: str) -> bool:
+    """Return whether a stack's errors may be those of a release, or of a job that one has left behind."""
+    if levels.current(view) < V0_10 or not _is_unfinished(view, stack):
+        return False
+    if history.list_unsettled(view, stack):
+        return True
+    return any(history.find_starter(view, service) for service in history.services_of(view, stack))
+
+
+def _is_unfinished(view: Reader, stack: str) -> bool:
+    return any(entry.result in history.UNFINISHED for entry in history.of_stack(view, stack)[-1:])
 
 
 def _describe_check(view: Reader, service: Service, tasks: list[Task]) -> AnswerCheckOrder:
@@ -135,10 +151,13 @@ def _add_baseline(order: AnswerCheckOrder, baseline: Baseline) -> AnswerCheckOrd
 def _matters(view: Reader, change: Change) -> bool:
     versions = [one for one in (change.old, change.new) if one is not None]
     if change.kind is Deployment:
-        return any(entry.site is not None for entry in versions)
+        return any(entry.site is not None or entry.result in history.UNFINISHED for entry in versions)
     sites = {entry.stack for entry in view.find(Deployment, probed="yes")}
     labels = versions[0].spec.labels if change.kind is Service else versions[0].service_labels
     if labels.get(STACK) in sites:
+        return True
+    is_job = change.kind is Task and versions[0].job_iteration is not None
+    if (HOST in labels or is_job) and _is_unfinished(view, labels.get(STACK, "")):
         return True
     if change.kind is Service:
         return any(map(is_being_checked, versions))

@@ -21,8 +21,8 @@ from swarm_agent.manager.orchestrator.verdicts import LONGER_WATCH, ROUTER_WAIT,
 from swarm_agent.manager.predicates import serving_routers
 from swarm_agent.manager.reconcile.single_loop import SingleLoop
 from swarm_agent.model.errors import Conflict
-from swarm_agent.model.levels import V0_9
-from swarm_agent.model.objects import CheckState
+from swarm_agent.model.levels import V0_9, V0_10
+from swarm_agent.model.objects import CheckState, Service
 from swarm_agent.model.routing.answer_checks import (
     ANY_TASK,
     IN_A_ROW,
@@ -41,11 +41,13 @@ from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
 
 from .answer_check_orders import list_site_orders
+from .site_starts import choose_start_seconds, list_new_tasks
 from .table import route_table
 
 LOOKS, PAUSE = 6, 0.05  # at the findings for a new question, and seconds between them
 BASELINE_WAIT = PROBE_TIMEOUT + 2  # seconds
 UNDECIDED = 60  # seconds beyond the time to start, after which a check without a verdict fails
+SHORTEST_WATCH = 5  # seconds of visitors that a pass needs, even if no service is being monitored
 ABANDONED = 60  # seconds without a poll, after which the routers stop probing
 NOTE_PERIOD = 2  # seconds between two writes that change only the evidence
 
@@ -61,6 +63,7 @@ def _now() -> float:
 class _CheckMemory:
     """When a check was last polled, last stored, and last had a verdict (or began), and what its polls have seen."""
 
+    begun: float = field(default_factory=_now)
     polled: float = field(default_factory=_now)
     noted: float = field(default_factory=_now)
     decided: float = field(default_factory=_now)
@@ -68,6 +71,8 @@ class _CheckMemory:
     digests: set[str] = field(default_factory=set)  # of the route tables since it began; other stacks change them too
     is_table_served: bool = False
     was_down: bool = False  # visitors may have met a backend that was still starting
+    proven: frozenset[str] = frozenset()  # the new tasks with which an earlier round has passed
+    passed: frozenset[str] = frozenset()  # the same, with this round
 
 
 class SiteChecks(SingleLoop):
@@ -95,7 +100,8 @@ class SiteChecks(SingleLoop):
             return _PASSED
         if entry.site is None or entry.site.question != question:
             await store.update(partial(_begin_check, id_=id_, question=question))
-            self._memories[id_] = _CheckMemory()
+            passed = self._memories.get(id_, _CheckMemory()).passed
+            self._memories[id_] = _CheckMemory(proven=passed, passed=passed)
             for _look in range(LOOKS):
                 if (result := await self._look(store, id_, question)).state is not CheckState.CHECKING:
                     return result
@@ -120,7 +126,9 @@ class SiteChecks(SingleLoop):
         memory.digests.add(site.digest)
         memory.is_table_served = memory.is_table_served or site.is_table_served(memory.digests)
         memory.was_down = memory.was_down or (not question.round and site.is_backend_starting())
-        result = site.judge(memory.is_table_served)
+        result = site.judge(memory)
+        if result.state is CheckState.PASSED:
+            memory.passed = frozenset(task.id for task in list_new_tasks(view, entry))
         if memory.was_down and result.state is CheckState.PASSED:
             result = replace(result, evidence=f"{result.evidence}; {_GAP}", doubtful=True)
         if result.state is not CheckState.CHECKING:
@@ -182,36 +190,39 @@ class _SiteLook:
             visitors[order.service_id] = replace(findings, replies={}, old_replies=[])
         return Baseline(answers, [url for url, admits in self._list_admissions().items() if admits], visitors)
 
-    def judge(self, is_table_served: bool) -> SiteResult:
+    def judge(self, memory: _CheckMemory) -> SiteResult:
         """Compare the site with its baseline."""
         admissions = self._list_admissions()
         if closed := [url for url in (self._entry.baseline or Baseline()).admitting if not admissions.get(url, True)]:
             evidence = f"{closed[0]} admits nobody, because its guard's service or secret is missing or unusable"
-            return SiteResult(state=CheckState.FAILED, evidence=verdicts.add_remedy(evidence))
+            return self._fail(evidence, is_down=True)
         if not self._orders:
             return _PASSED
-        services = history.services_of(self._view, self._entry.stack)
-        start_seconds = max(map(verdicts.read_start_seconds, services))  # any of them may stand behind a route
-        if self._entry.site is not None and self._entry.site.question.round:  # all services are ready by then
-            start_seconds = verdicts.WARM_UP
+        start_seconds = choose_start_seconds(self._view, self._entry, memory.proven)
         unheard = Verdict.OPEN if self._waited < ROUTER_WAIT else Verdict.ODD
         judgements = list(self._judge_routes(start_seconds, unheard))
-        judgements += self._judge_visitors()
-        if not is_table_served:
+        is_down = verdicts.pick_worst(judgements).verdict >= Verdict.OPEN
+        judgements += self._judge_visitors(watched=memory.polled - memory.begun)
+        judgements += self._judge_costs()
+        if not memory.is_table_served:
             judgements.append(Judgement(unheard, "not all routers serve the current routes"))
         verdict, evidence = verdicts.summarize(judgements)
         if verdict is Verdict.OPEN and self._waited < start_seconds + UNDECIDED:
             return SiteResult(evidence=evidence)
         if verdict >= Verdict.OPEN:
-            return SiteResult(state=CheckState.FAILED, evidence=verdicts.add_remedy(evidence))
+            return self._fail(evidence, is_down)
         return SiteResult(state=CheckState.PASSED, evidence=evidence, doubtful=verdict is not Verdict.GOOD)
+
+    def _fail(self, evidence: str, is_down: bool) -> SiteResult:
+        down = is_down and levels.current(self._view) >= V0_10
+        return SiteResult(state=CheckState.FAILED, evidence=verdicts.add_remedy(evidence), down=down)
 
     def _judge_routes(self, start_seconds: float, unheard: Verdict) -> Iterator[Judgement]:
         for order in self._orders:
             findings = replace(self._merge_findings(order), old_replies=list(order.baseline))
             yield from verdicts.judge_probes(findings, order.probes, order.old_probes, ANY_TASK, start_seconds, unheard)
 
-    def _judge_visitors(self) -> Iterator[Judgement]:
+    def _judge_visitors(self, watched: float) -> Iterator[Judgement]:
         """A service with new tasks has its own check, which judges its visitors."""
         recorded = (self._entry.baseline or Baseline()).visitors
         services = {service.id: service for service in history.services_of(self._view, self._entry.stack)}
@@ -222,8 +233,21 @@ class _SiteLook:
             findings = self._merge_findings(order)
             findings = replace(findings, before=usual.before, old=usual.old, old_silence=usual.old_silence)
             verdict, evidence = verdicts.judge_traffic(findings, is_final=self._waited >= LONGER_WATCH)
+            if watched < SHORTEST_WATCH and (usual.before + findings.new).requests:
+                verdict = max(verdict, Verdict.OPEN)
             if findings.new.requests or verdict is not Verdict.GOOD:
                 yield Judgement(verdict, f"{service.spec.name}: {evidence}")
+
+    def _judge_costs(self) -> Iterator[Judgement]:
+        """A later round is only about the stack as it is now."""
+        recorded = (self._entry.baseline or Baseline()).visitors
+        if self._entry.site is None or self._entry.site.question.round:
+            return
+        for order in (it for it in self._orders if it.service_id in recorded):
+            usual, service = recorded[order.service_id], self._view.get(Service, order.service_id)
+            cost = verdicts.judge_cost(self._merge_findings(order).disturbed - usual.disturbed, usual.before)
+            if cost is not None and service is not None:
+                yield Judgement(cost.verdict, f"{service.spec.name}: {cost.evidence}")
 
     def _merge_findings(self, order: AnswerCheckOrder) -> AnswerFindings:
         reports = self._reports.values()

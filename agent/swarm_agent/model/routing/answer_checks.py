@@ -176,13 +176,18 @@ class AnswerFindings(Object, frozen=True):
     old_silence: Silence = Silence()  # at the check's start
     watched: Count = 0  # seconds that the counts cover since the proxy has had a new task; from level 7 on
     counted: bool = False  # the counters have been read; from level 7 on
+    disturbed: Tally = Tally()  # of a site: all requests since its service is `disturbed`; from level 8 on
 
 
 class AnswerCheckOrders(SessionMessage, frozen=True, tag="trials"):
-    """To a router: all checks, and the ids of the tasks that must get no visitors."""
+    """To a router: all checks, and the ids of the tasks that must get no visitors.
+
+    `disturbed`: the tasks of each service whose stack is in the middle of a release, from level 8 on. Their requests
+    say nothing about the version that is known to work."""
 
     answer_checks: tuple[AnswerCheckOrder, ...] = msgspec.field(default=(), name="trials")
     standby: tuple[str, ...] = ()
+    disturbed: dict[str, tuple[str, ...]] = {}
 
     @property
     def needs(self) -> int:

@@ -42,6 +42,13 @@ class DeploymentResult(enum.StrEnum):
     FOUND = "found"  # what ran before the first recorded deployment
 
 
+class Aftermath(enum.StrEnum):
+    """What a failed deployment or rollback has left, if that is not the last good version at work."""
+
+    FORWARD = "forward"  # the old version failed after a migration, so the services have a newer one again
+    DOWN = "down"  # the site failed its check in the end
+
+
 class ProjectSource(Object, frozen=True):
     """The git repository of a project, and its folder in there. Clients compare them."""
 
@@ -89,6 +96,7 @@ class Deployment(Stored, frozen=True):
     restores: int = always(int)  # of a rollback: the deployment's number
     kept: bool = always(bool)
     whole: bool = False  # it has not succeeded, but has left no mix of two releases; from level 7 on
+    aftermath: Aftermath | None = None  # from level 8 on
     images: list[str] = always(list)  # that its services need, while it is kept
     source: ProjectSource | None = None  # from level 5 on
     lineage: CommitLineage | None = None  # from level 5 on
@@ -147,6 +155,7 @@ class Beginning(Object, frozen=True):
 class Ending(Object, frozen=True):
     result: DeploymentResult = DeploymentResult.FAILED
     whole: bool = False
+    aftermath: Aftermath | None = None
     allowed: dict[str, str] = {}  # a plan after the builds may have more findings
 
 

@@ -27,6 +27,7 @@ class SiteResult(Object, frozen=True):
     state: CheckState = always(lambda: CheckState.CHECKING)
     evidence: str = always(str)
     doubtful: bool = always(bool)
+    down: bool = False  # it has failed a probe, and not only some visitors; from level 8 on
 
 
 class SiteCheck(Object, frozen=True):

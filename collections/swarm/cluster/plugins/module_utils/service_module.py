@@ -58,6 +58,7 @@ class Service(Declaration):
         self.services = Services(self.client, self.check, LoginOptions.from_params(self.params), self.warnings)
         self.verdict: Any = None
         self.job_run: Json | None = None
+        self._is_rolling_back = False  # to the declared spec
 
     def work(self) -> None:
         """Bring the service into its declared state."""
@@ -181,6 +182,9 @@ class Service(Declaration):
         elif params["state"] == "present" and self.services.is_failed_job(service):
             force(change)
             self.note(f"repeated the failed job {self.name}", change.before, change.after)
+        if state in PAUSED and change.wanted["TaskTemplate"] == read(current, "TaskTemplate"):
+            force(change)  # the failed slot must go first again, or each attempt would cost another working task
+        self._is_rolling_back = state == "rollback_started" and not self.actions
         if self.actions and self.check:
             self.warnings += predict_refusals(self.client, {"Service": change.wanted})
         elif self.actions:
@@ -188,4 +192,6 @@ class Service(Declaration):
 
     def _wait(self) -> None:
         if self.params["wait"] and not self.check:
-            self.verdict = self.services.wait(self.name, bool(self.actions), self.params["wait_timeout"])
+            self.verdict = self.services.wait(
+                self.name, bool(self.actions), self.params["wait_timeout"], rolled_back=self._is_rolling_back
+            )

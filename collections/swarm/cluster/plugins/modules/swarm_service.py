@@ -39,6 +39,7 @@ options:
       - V(scaled) changes only O(replicas) of an existing service.
       - V(restarted) replaces all tasks according to the service's update config. It always reports a change.
       - V(rolled_back) restores the spec from before the last update, and completes when all tasks use that spec.
+        An update that has failed or not finished is skipped, so this also works after several attempts.
         Nothing changes if the service's last change was a completed rollback.
       - V(executed) runs a job now, and fails unless the run succeeds. The job's spec and schedule stay. It always
         reports a change, and refuses a job whose run has not ended. It needs release 0.8 on all hosts.

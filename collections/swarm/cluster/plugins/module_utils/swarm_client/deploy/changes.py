@@ -173,7 +173,7 @@ class Plan:
         return {it.name: it.found["Spec"] for it in self.changes if isinstance(it, Remove) and it.kind == "service"}
 
 
-def describe_new_schema(jobs: list[str], services: list[str]) -> str:
-    """Say that these services have an older version than the migrations that have run."""
-    fact = f"The migration in {join_names(jobs)} is not undone"
-    return f"{fact}: the old version of {join_names(services)} now runs on the new schema."
+def describe_migrations(jobs: list[str], services: list[str]) -> str:
+    """Say that these services are older than the jobs that have run. Nothing tells whether a job changed a schema."""
+    fact = f"Whatever {join_names(jobs)} may have changed in the data is not undone"
+    return f"{fact}, so the old version of {join_names(services)} runs with it."

@@ -119,6 +119,11 @@ def is_stopping(task: Json) -> bool:
     return task["Status"]["State"] == "running" and task["DesiredState"] in ("shutdown", "remove")
 
 
+def is_refuted(service: Json) -> bool:
+    """Return whether the service's answers were bad, even if those of its old version were too."""
+    return bool(read(service, "AnswerCheck.State") == "failed" or read(service, "AnswerCheck.Excused"))
+
+
 def is_rolled_back(service: Json) -> bool:
     """Return whether the service has its previous spec again."""
     return str(read(service, "UpdateStatus.State")).startswith("rollback")
@@ -161,7 +166,9 @@ class Watch:
     is_strict: bool = False  # the failures of the old version excuse nothing
     must_end: bool = False  # a smoke test has not passed while it runs
     was_running: bool = False  # this run has replaced a running task
+    version: str = "new"  # the word for what this run brings
     longest_life: float = 0.0  # the most seconds for which a task was seen running before it failed
+    _obstacle: str = ""
     _running_since: dict[str, float] = field(default_factory=dict)
     _ended: dict[str, Any] = field(default_factory=dict)
     _stability: rollout.Stability = field(default_factory=rollout.Stability)
@@ -192,6 +199,8 @@ class Watch:
                 counts = f"{status.running}/{status.desired} running"
                 return replace(status, state=UP, text=f"{counts}; {evidence or 'checking its answers'}")
             return status if status.state == FAILED else replace(status, text=text)
+        if check["State"] == "passed" and check == self.earlier_check:
+            return status
         if check.get("Excused") and not self.is_strict:
             return replace(status, text=text, evidence=evidence)
         if check["State"] == "failed" and is_up and (check.get("Rechecks") or not read(service, "UpdateStatus.State")):
@@ -199,7 +208,7 @@ class Watch:
             return replace(status, state=UP, text=text, evidence=evidence, answers_badly=True)
         if check == self.earlier_check:
             return status
-        state = FAILED if check["State"] == "failed" and is_up and self.changed else status.state
+        state = FAILED if is_refuted(service) and is_up and self.changed else status.state
         return replace(status, state=state, text=text, evidence=evidence)
 
     def _judge_tasks(self, service: Json, tasks: list[Json], nodes: list[Json], now: float) -> Status:
@@ -234,8 +243,10 @@ class Watch:
             return READY, "exited with code 0"
         if self.must_end and ended == FAILED:
             return FAILED, "the smoke test failed"
+        # No task tells of a failed dependency, and the end of the rollback replaces this message.
+        self._obstacle = (read(service, "UpdateStatus.Message") or "").partition(" while ")[2] or self._obstacle
         if verdict.kind == rollout.FAILED:
-            return FAILED, rollout.ENDED_BADLY[update]
+            return FAILED, rollout.ENDED_BADLY[update] + (f" while {self._obstacle}" if self._obstacle else "")
         if update == "rollback_started":
             return WORKING, "rolling back"
         if ended == FAILED and lasted >= GIVEN_UP:
@@ -253,7 +264,7 @@ class Watch:
         if update == "updating" and 0 < verdict.running == verdict.desired and lasted:
             healthy = f"serves, {verdict.running}/{verdict.desired} healthy"
             fact = healthy if _has_health_check(service) else f"has started, {counts}"
-            return LIVE, f"the new version {fact}; watching for failures"
+            return LIVE, f"the {self.version} version {fact}; watching for failures"
         if verdict.kind == rollout.PROGRESS or any(task["DesiredState"] == "ready" for task in tasks):
             return WORKING, f"{verdict.running}/{verdict.desired} updated" if update == "updating" else counts
         if not verdict.running and verdict.kind == rollout.STEADY and lasted >= HOLD:

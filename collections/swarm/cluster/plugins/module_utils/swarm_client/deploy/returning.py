@@ -4,6 +4,7 @@
    After a deployment that left the stack mixed, all services go back to the last good deployment.
 2. Data is never undone. A migration stays, and so does a database on a new image (plan/staying.py).
 3. The return belongs to the failed entry of the history, so `swarm rollback` afterwards goes no further back.
+4. If the old version does not work after a migration, the services go forward again (retreat.py).
 """
 
 from __future__ import annotations
@@ -19,10 +20,11 @@ from ..resources import history
 from ..resources.patch import labels_of, read
 from ..resources.routes import HOST_LABEL
 from ..resources.service import IMAGE
+from ..resources.stack_successors import is_in_the_way
 from ..resources.stack_variables import read_variables
 from ..rules.findings import Consent
 from . import progress
-from .changes import Plan, Remove, describe_new_schema
+from .changes import Plan, Remove, describe_migrations
 from .checking import find_contested_names
 from .checks.variables import review_rollback
 from .data import folder_reading, merges, writes
@@ -33,6 +35,7 @@ from .graphs import collect_reachable
 from .kept import as_deployed
 from .plan.staying import INITIALISING, find_newly_guarded, find_staying
 from .rollback import find_newer_jobs, plan_rollback
+from .rollout.rolling import SITE, Rollout
 from .state import State
 
 _UNRECORDED: Json = {"Blobs": [], "Networks": {}, "Volumes": []}
@@ -40,12 +43,19 @@ _UNRECORDED: Json = {"Blobs": [], "Networks": {}, "Volumes": []}
 
 @dataclass(frozen=True)
 class Return:
-    """The way back. `returned` has the names in the file, and `report` the lines to print once the plan is applied."""
+    """The way back. `returned` has the names in the file, and `report` the lines to print once the plan is applied.
+
+    `former`: the services that it restores. `spared`: those that stay. `has_migrated`: a job has run that is newer.
+    `data_advice`: how to get the data from before that job."""
 
     state: State
     plan: Plan
     returned: list[str]
     report: list[str]
+    former: dict[str, Json]
+    spared: set[str]
+    has_migrated: bool
+    data_advice: list[str]
 
 
 def prepare_rollback(
@@ -98,16 +108,37 @@ class FailedRelease:
         ]
         unchanged = [short for short in same if short not in returned and state.find_service(short)]
         report = _describe_return(state, plan, unchanged, reasons)
-        if leftovers := [name for name in _list_other_images(former, kept) if name not in reasons]:
+        leftovers = [name for name in _list_other_images(former, kept) if name not in reasons]
+        if leftovers:
             report.append(f"still on another image than deployment {good.number}: {', '.join(leftovers)}")
-        if (reasons or leftovers) and INITIALISING not in reasons.values():  # a rollback would cut the import short
+        # A rollback would cut an import short, or restore a version that is known not to work.
+        is_harmful = INITIALISING in reasons.values() or history.find_forward(state.history)
+        if (reasons or leftovers) and not is_harmful:
             report.append(f"`swarm rollback {good.number}` returns these services too.")
-        if old and (migrations := [it for it in find_newer_jobs(former, state) if it not in self.plan.smoke_tests]):
-            report.append(describe_new_schema(migrations, old))
-            report += advise_data_restore(state.history, good.number, state.volumes, former, state.level)
+        migrations = [it for it in find_newer_jobs(former, state) if it not in self.plan.smoke_tests]
+        report += [describe_migrations(migrations, old)] if old and migrations else []
+        advice = advise_data_restore(state.history, good.number, state.volumes, former, state.level)
         returned += map(state.to_short_name, plan.removed_services)
         plan.changes += self._remove_smoke_tests(state)
-        return Return(state, plan, returned, report)
+        advice = advice if old and migrations else []
+        return Return(state, plan, returned, report, former, {*untouched, *reasons}, bool(migrations), advice)
+
+    def list_newer_versions(self, failed: Rollout, back: Return) -> list[dict[str, Json]]:
+        """Return the specs by name of each version that may work if the old one does not, the newest first."""
+        before = {name: service["Spec"] for name, service in self.before.services.items()}
+        is_down = failed.culprit == SITE and failed.site is not None and failed.site.is_down
+        versions = [self._omit_culprit(failed, before)] if failed.has_migrated() and not is_down else []
+        if before != {name: service["Spec"] for name, service in back.former.items()}:  # an unfinished release ran
+            versions.append(before)
+        return versions
+
+    def _omit_culprit(self, failed: Rollout, before: dict[str, Json]) -> dict[str, Json]:
+        """Return the release without the service whose tasks have failed. One with bad answers may be the best."""
+        specs, pruned = failed.list_specs(), self.plan.removed_services
+        culprit = "" if failed.has_bad_answers() else self.before.to_full_name(failed.culprit)
+        if specs.pop(culprit, None) and culprit not in before:  # it may be the new name of a pruned service
+            pruned = {name: old for name, old in pruned.items() if any(is_in_the_way(old, it) for it in specs.values())}
+        return {name: spec for name, spec in (before | specs).items() if name not in pruned}
 
     def _remove_smoke_tests(self, state: State) -> list[Remove]:
         """A test that has not passed says nothing about the old version. The next deployment creates it again."""
@@ -142,6 +173,25 @@ class FailedRelease:
         """Return whether the cluster itself has begun or finished the service's return during this run."""
         now, then = state.find_service(short) or {}, self.before.find_service(short)
         return progress.is_rolled_back(now) and read(now, "UpdateStatus") != read(then, "UpdateStatus")
+
+
+def prepare_forward(
+    client: Client, state: State, specs: dict[str, Json], uses_key: bool, spared: Collection[str]
+) -> tuple[State, Plan]:
+    """Plan to give the services these specs, whose secrets, configs and networks still exist. Raises ClientError.
+
+    The site is down meanwhile, so a service waits only for those that do not exist."""
+    services = {name: _UNRECORDED | {"Spec": spec} for name, spec in specs.items()}
+    state, plan = prepare_rollback(client, state, services, uses_key, spared)
+    if plan.errors:
+        raise ClientError("\n".join(map(str, plan.errors)))
+    created = {short for short, change in plan.services.items() if change.current is None}
+    plan.needs = {
+        short: {name: wait for name, wait in needs.items() if name in created}
+        for short, needs in plan.needs.items()
+        if short in plan.services
+    }
+    return state, plan
 
 
 def plan_proxy_restart(state: State, applied: Plan) -> Plan:

@@ -12,7 +12,7 @@ from collections.abc import Collection, Iterator
 
 from ..api.answers import Json
 from ..api.errors import ClientError
-from ..resources import blobs, patch, volumes
+from ..resources import blobs, history, patch, volumes
 from ..resources.origins import Entry
 from ..resources.patch import labels_of, read, write
 from ..resources.registry_logins import LOGIN_LABEL
@@ -35,7 +35,7 @@ from .changes import (
     Plan,
     Remove,
     Revive,
-    describe_new_schema,
+    describe_migrations,
 )
 from .checks.neighbours import check_restored_names
 from .data.backup_plans import BACKUPS
@@ -63,6 +63,13 @@ def choose_deployment(state: State, number: int | None) -> Entry:
         if not entries.get(number, Entry()).kept:
             raise ClientError(f"deployment {number} of {state.stack} cannot be restored: {choices}")
         return entries[number]
+
+    if kept and state.services and (forward := history.find_forward(state.history)):
+        raise ClientError(
+            f"deployment {forward.number} has found that deployment {kept[-1].number} does not work after a migration, "
+            "so nothing was changed",
+            remedy=f"deploy a corrected version, or restore the data and then run `swarm rollback {kept[-1].number}`",
+        )
 
     def find_version(entry: Entry) -> int:
         restored = entry.restores if 0 < entry.restores < entry.number else 0
@@ -106,7 +113,7 @@ def plan_rollback(state: State, kept: dict[str, Json], spared: Collection[str] =
         plan.notes.append("Merged folders get that deployment's files, except those that a task has changed.")
     plan.notes.append(f"No migration or other job runs{': ' + ', '.join(sorted(skipped)) if skipped else ''}.")
     if declared and (migrations := find_newer_jobs(kept, state)):
-        plan.notes.append(describe_new_schema(migrations, list(declared)))
+        plan.notes.append(describe_migrations(migrations, list(declared)))
     return plan
 
 

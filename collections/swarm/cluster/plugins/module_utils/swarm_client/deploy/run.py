@@ -23,7 +23,6 @@ from ..api.waits import explain_wait
 from ..resources import history, logs, repositories, volumes
 from ..resources.kills import KillWatch
 from ..resources.origins import Lineage, Origin
-from ..resources.patch import labels_of
 from ..resources.previews import find_setup
 from ..resources.routes import HOST_LABEL, read_routes
 from ..resources.service import Services
@@ -37,7 +36,6 @@ from .checks import ancestry, machine
 from .data import folder_reading, writes
 from .data.backing_up import BackupMaker
 from .data.project_folders import CONTENT
-from .deployed import read_deployed
 from .desired import LOCAL, Desired, Options
 from .image.build_limit import limit_builder
 from .image.images import Builder, BuiltImages, collect_image_ids
@@ -47,7 +45,8 @@ from .moving.planning import plan_with_move
 from .previews import PreviewSteps
 from .progress import FAILED, READY, RETURNED, UP, Status
 from .reading import read_state
-from .returning import FailedRelease, plan_proxy_restart
+from .retreat import Retreat, describe_forward
+from .returning import FailedRelease
 from .reviewing import Review, check_plan
 from .rollout import site
 from .rollout.applying import Applier
@@ -55,11 +54,13 @@ from .rollout.fetching import NewImages, announce_images, pull_to_manager
 from .rollout.lock import Lock, hold_lock
 from .rollout.reports import list_urls
 from .rollout.rolling import POLL, Rollout, RolloutError
+from .rollout.running_jobs import describe_running_jobs
 from .rollout.takeover import Takeover
 from .state import State, make_stack_filter
 from .traffic import guards
 
 REPAIR = "The stack may run parts of two releases. `swarm rollback` restores the last good deployment."
+CORRECT = "The stack runs parts of the failed release. Correct it, and deploy again."
 SETTLE_SECONDS = 20
 """How long a deployment waits for the owners of volumes, and for certificates."""
 
@@ -178,8 +179,18 @@ class Deployment:
                         late_error = self._confirm_deployment(state, plan, rollout, frontend, tell)
                     except RolloutError as error:
                         release = FailedRelease(self._desired, state, plan, rollout.foreign)
-                        recorder.is_whole, lines = self._return_release(release, error, rollout, lock, frontend, tell)
+                        applier = Applier(self._access, self._services, lock, self._options, [])
+                        retreat = Retreat(
+                            self._access, applier, self._options, rollout.site, frontend.show_progress, tell
+                        )
+                        try:
+                            lock.confirm()
+                            lines = self._return_release(release, error, rollout, retreat, recorder)
+                        except ClientError as refusal:
+                            recorder.is_whole = False
+                            lines = [str(error), f"cannot roll back the release: {refusal}", REPAIR]
                         with contextlib.suppress(ClientError):  # the first error matters
+                            lines += describe_running_jobs(self._client, state.stack)
                             lines += folder_reading.describe_folder_versions(self._client, self._desired, state)
                         raise ClientError("\n".join(lines)) from None
                 self.outcome.addresses = rollout.addresses
@@ -205,52 +216,37 @@ class Deployment:
         add_warnings()
 
     def _return_release(
-        self, release: FailedRelease, error: RolloutError, failed: Rollout, lock: Lock, frontend: Frontend, tell: Tell
-    ) -> tuple[bool, list[str]]:
-        """Roll back a failed release. Return whether that is done, and the lines of the deployment's error."""
-        outcome = self.outcome
-        try:
-            lock.confirm()
-            back = None if self._move else release.prepare_return(self._access, self._consent, self._options.uses_key)
-        except ClientError as refusal:
-            return False, [str(error), f"cannot roll back the release: {refusal}", REPAIR]
+        self, release: FailedRelease, error: RolloutError, failed: Rollout, retreat: Retreat, recorder: history.Recorder
+    ) -> list[str]:
+        """Roll back a failed release, and note the result in `recorder`. Return the lines of the deployment's error."""
+        back = None if self._move else release.prepare_return(self._access, self._consent, self._options.uses_key)
         if back is None:
-            return True, [str(error)]
+            recorder.is_whole = True
+            return [str(error)]
+        recorder.is_whole = False
         if back.plan.changes:
-            tell(f"Rolling back the release: {error.cause.splitlines()[0]}")
-        applier = Applier(self._access, self._services, lock, self._options, [])
-        rollout = Rollout(self._client, back.state, back.plan, applier, self._options)
-        try:
-            rollout.run(frontend.show_progress, tell)
-        except ClientError as second:
-            # A rollout's own list of versions would call the failed release "old".
-            cause = second.cause if isinstance(second, RolloutError) else second
-            names = ", ".join(failed.list_with_own_version(rollout.services))
+            retreat.tell(f"Rolling back the release: {error.cause.splitlines()[0]}")
+        move = retreat.move(back.state, back.plan)
+        jobs = describe_running_jobs(self._client, back.state.stack) if move.is_refuted else []  # they may be the cause
+        if move.is_refuted and back.has_migrated and not jobs and (newer := release.list_newer_versions(failed, back)):
+            if forward := retreat.go_forward(back.state.stack, move, newer, back.spared):
+                recorder.is_whole, recorder.aftermath = True, history.FORWARD
+                return [error.cause, *describe_forward(move, forward), CORRECT, *back.data_advice]
+            retreat.tell("The newer version is no better. Rolling back again.")
+            back = release.prepare_return(self._access, self._consent, self._options.uses_key) or back
+            move = retreat.move(back.state, back.plan)
+        if move.error is not None:
+            names = ", ".join(failed.list_with_own_version(move.rollout.services))
             undone = [f"on the failed release's version: {names}"] if names else []
-            return False, [error.cause, f"the rollback of the release has failed too: {cause}", *undone, REPAIR]
-        outcome.warnings += [str(it) for it in back.plan.findings if it.kind is not NOT_APPLIED]
-        for short, status in outcome.statuses.items():
+            return [error.cause, f"the rollback of the release has failed too: {move.cause}", *undone, REPAIR]
+        retreat.finish(move)
+        recorder.is_whole, recorder.aftermath = True, history.DOWN if move.site_fails and not jobs else ""
+        self.outcome.warnings += [str(it) for it in back.plan.findings if it.kind is not NOT_APPLIED]
+        for short, status in self.outcome.statuses.items():
             if short in back.returned and status.state != FAILED:
-                outcome.statuses[short] = replace(status, state=RETURNED, text="rolled back with the release")
-        lines = [error.cause, *back.report]
-        try:
-            lines += self._recover_site(failed.site, back.plan, applier, frontend) if failed.site else []
-        except ClientError as second:
-            lines.append(f"cannot confirm that the site works again: {second}")
-        return True, lines
-
-    def _recover_site(self, check: site.SiteCheck, applied: Plan, applier: Applier, frontend: Frontend) -> list[str]:
-        """Check the site after the return, and return the lines for the report.
-
-        A service that was created again has a new address, and a proxy such as nginx resolves names only once."""
-        status, lines = check.await_recovery(), []
-        if status.state != READY and any(change.current is None for change in applied.services.values()):
-            state = read_deployed(self._access, self._desired.name)
-            if (plan := plan_proxy_restart(state, applied)).changes:
-                Rollout(self._client, state, plan, applier, self._options).run(frontend.show_progress)
-                lines.append(f"restarted, so that they find the new address: {', '.join(plan.services)}")
-                status = check.await_recovery()
-        return [*lines, status.text] if status.text else lines
+                self.outcome.statuses[short] = replace(status, state=RETURNED, text="rolled back with the release")
+        # A restore discards all later writes, so a site that works is no reason for one.
+        return [error.cause, *back.report, *([] if move.site_works else back.data_advice), *move.lines]
 
     def _plan_and_pull(self, frontend: Frontend, tell: Tell) -> tuple[State, Plan]:
         state, plan = self._make_checked_plan()
@@ -439,11 +435,7 @@ class Deployment:
         restore = partial(self._takeover.restore_images, partial(self._find_builder, frontend))
         if not self._options.uses_key:
             announce_images(self._services, plan)
-        has_site = any(HOST_LABEL in labels_of(it) for it in state.services.values()) and state.level >= site.LEVEL
-        check = None
-        if has_site and recorder.entry_id and self._options.wait:
-            check = site.SiteCheck(self._client, recorder.entry_id)
-            check.record_baseline()
+        check = site.begin_site_check(self._client, state, recorder.entry_id) if self._options.wait else None
         return Rollout(
             self._client, state, plan, applier, self._options, withdraws=True, restore_images=restore, site=check
         )

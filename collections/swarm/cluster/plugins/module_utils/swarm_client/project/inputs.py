@@ -18,9 +18,14 @@ MOST_BYTES = 80_000
 _PIPELINE_SIGNS = ("CI", "JENKINS_URL", "TF_BUILD", "TEAMCITY_VERSION")
 
 
+def is_pipeline() -> bool:
+    """Return whether a CI service runs this process."""
+    return any(os.environ.get(name, "").lower() not in ("", "0", "false") for name in _PIPELINE_SIGNS)
+
+
 def identify_checkout(folder: str) -> str:
     """Return a name for this user's folder on this machine. All pipelines are one checkout, since runners change."""
-    if any(os.environ.get(name, "").lower() not in ("", "0", "false") for name in _PIPELINE_SIGNS):
+    if is_pipeline():
         return inputs.PIPELINE
     return hashlib.sha256(os.fsencode(f"{identify_user()}:{os.path.realpath(folder)}")).hexdigest()[:12]
 

@@ -7,6 +7,7 @@ from ..api.client import Client
 from ..api.errors import ClientError, Kind
 from ..deploy.changes import Plan
 from ..rules.words import format_count, join_names
+from .inputs import is_pipeline
 
 _OF_THE_CLUSTER = ("quorum", "state")  # older agents list these for a stack too
 _OPTIONS = ("mode", "replicas", "mounts", "labels", "publish", "placement", "reservations", "restart_config")
@@ -21,7 +22,10 @@ class LossNews:
         self._before: Json | None = None
 
     def note_plan(self, plan: Plan, is_first: bool) -> None:
-        """Read the costs before the plan is applied. All is news until a deployment of the stack has succeeded."""
+        """Read the costs before the plan is applied. All is news until a deployment of the stack has succeeded.
+        A pipeline gets no news, because nobody decides about hosts there."""
+        if is_pipeline():
+            return
         changed = {option.partition(".")[0] for change in plan.services.values() for option in change.after}
         if is_first:
             self._before = {}

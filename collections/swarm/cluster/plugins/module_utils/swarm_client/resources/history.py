@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from typing import Any
 
 from ..api.answers import Json, parse_answer, to_json
 from ..api.client import Client
@@ -14,6 +15,8 @@ from .origins import Entry, Origin, Revision
 
 PATH = "/swarm-agent/v1/deployments"
 LEVEL = 4
+FORWARD, DOWN = "forward", "down"
+"""What a failure may leave: a newer version, because going back was worse, or a site that fails its check."""
 
 
 def read_history(client: Client, stack: str, level: int) -> list[Entry]:
@@ -33,8 +36,16 @@ def list_since_success(entries: Sequence[Entry]) -> list[Entry]:
 
 
 def is_whole(entries: Sequence[Entry]) -> bool:
-    """Return whether the last entry is known to have left no mix of two releases."""
+    """Return whether the last entry is known to have left no mix of two releases. The removal of some services
+    does not repair one."""
+    entries = [it for it in entries if not (it.result == "removed" and it.is_partial)]
     return not list_since_success(entries) or entries[-1].whole
+
+
+def find_forward(entries: Sequence[Entry]) -> Entry | None:
+    """Return the entry that has found that the last kept deployment does not work any more."""
+    good = max((it.number for it in entries if it.kept), default=0)
+    return next((it for it in reversed(entries) if it.number > good and it.aftermath == FORWARD), None)
 
 
 def read_deployed_services(client: Client, entry: Entry) -> dict[str, Json]:
@@ -64,6 +75,7 @@ class Recorder:
         self.allowed: dict[str, str] = {}  # the waived findings; a plan after the builds may add some
         self._earlier = {entry.id for entry in earlier}
         self.is_whole = False  # an end at this moment would leave no mix of two releases
+        self.aftermath = ""
 
     @property
     def entry_id(self) -> str:
@@ -79,7 +91,7 @@ class Recorder:
                     ours, unknown = to_json(self._origin), to_json(Revision())
                     known = {key: ours[key] for key in unknown if ours[key] != unknown[key]}
                     request = {**known, "Stack": self._stack, "Allowed": self.allowed}
-                    self._entry = write_once(
+                    self._entry = _write_twice(
                         lambda: parse_answer(Entry, self._client.post(PATH, request)),
                         lambda: self._find_own_entry("running"),
                     )
@@ -119,7 +131,8 @@ class Recorder:
                 with self._warn_on_error():
                     path = f"{PATH}/{self._entry.id}/end"
                     ending = {"Result": result, "Allowed": self.allowed, "Whole": self.is_whole}
-                    write_once(lambda: self._client.post(path, ending), lambda: self._find_own_entry(result))
+                    ending |= {"Aftermath": self.aftermath} if self.aftermath else {}
+                    _write_twice(lambda: self._client.post(path, ending), lambda: self._find_own_entry(result))
 
     @contextlib.contextmanager
     def _warn_on_error(self) -> Iterator[None]:
@@ -129,6 +142,14 @@ class Recorder:
             self._warnings.append(
                 f"this deployment's result is not recorded, so no rollback can restore it: {error.reason}"
             )
+
+
+def _write_twice(write: Callable[[], Any], find_effect: Callable[[], Any]) -> Any:
+    """Give a write a second chance. Without its entry, a deployment has no site check and cannot be restored."""
+    try:
+        return write_once(write, find_effect)
+    except ClientError:
+        return find_effect() or write_once(write, find_effect)
 
 
 def name_success(waited: bool) -> str:

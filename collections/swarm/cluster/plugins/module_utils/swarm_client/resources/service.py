@@ -366,13 +366,16 @@ class Services:
         return self.client.with_login(encode_login(Login(parse_registry(image)))) if current else self.client
 
     def send(self, service, spec, shares_routes=False):
-        """Create the service, or update the one that was read. Records the server's warnings."""
+        """Create the service, or update the one that was read. Records the server's warnings.
+
+        An update that has not completed does not become the target of a rollback. Agents before 0.10 ignore that."""
         client = self._choose_sender(service, spec)
         query = {"shareRoutes": "1"} if shares_routes else {}
         if service is None:
             answer = client.post("/services/create", spec, **query)
         else:
             version = service["Version"]["Index"]
+            query |= {"keepPrevious": "1"} if read(service, "UpdateStatus.State") in ("updating", "paused") else {}
             answer = client.post(f"/services/{service['ID']}/update", spec, version=version, **query)
         self.warnings.extend((answer or {}).get("Warnings") or [])
 
@@ -431,15 +434,16 @@ class Services:
             f"{service['Spec']['Name']} is removed, but its tasks still exist after {timeout} s: {states}"
         )
 
-    def observe(self, name):
-        """Return the service and its current verdict."""
+    def observe(self, name, past_rollback=None):
+        """Return the service and its current verdict. `past_rollback`: an UpdateStatus that is no failure."""
         service = self.find(name)
         if service is None:
             raise ClientError(f"service {name} was removed while this task waited for it")
         counted = self.client.get("/services", filters={"id": {service["ID"]: True}}, status=True)
         service["ServiceStatus"] = (counted[0].get("ServiceStatus") or {}) if counted else {}
         tasks = self.client.get("/tasks", filters={"service": {service["ID"]: True}, "_up-to-date": {"true": True}})
-        return service, rollout.evaluate(service, tasks, self.client.get("/nodes"))
+        judged = {**service, "UpdateStatus": {}} if service.get("UpdateStatus") == past_rollback else service
+        return service, rollout.evaluate(judged, tasks, self.client.get("/nodes"))
 
     def _describe_rollback(self, service: Json, verdict: rollout.Verdict) -> str:
         """The tasks that have caused a rollback are no longer up to date, so the verdict lacks their errors."""
@@ -447,22 +451,37 @@ class Services:
         state, message = read(service, "UpdateStatus.State"), read(service, "UpdateStatus.Message")
         return str(rollout.describe(service["Spec"]["Name"], verdict.running, verdict.desired, state, message, tasks))
 
+    def _describe_progress(self, service: Json, verdict: rollout.Verdict) -> str:
+        """The verdict counts only the tasks of the newest spec, although older ones may serve."""
+        if read(service, "UpdateStatus.State") not in ("updating", "paused"):
+            return verdict.text
+        tasks = self.client.get("/tasks", filters={"service": {service["ID"]: True}})
+        running = {it["ID"] for it in tasks if it["Status"]["State"] == it["DesiredState"] == "running"}
+        old = len(running - set(verdict.marker))
+        both = f"tasks running the new version, and {old} the old one"
+        return verdict.text.replace("tasks running", both, 1) if old else verdict.text
+
     def wait(self, name, fresh, timeout, rolled_back=False):
         """Wait for a successful verdict and return it. After a change (`fresh`), tasks must outlast the monitor window.
         With `rolled_back`, wait for a completed rollback instead. Raises ClientError on failure or timeout."""
         stability = rollout.Stability()
         recently = time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(time.time() - RECENT_SECONDS))
-        for _waited in poll(timeout):
-            service, verdict = self.observe(name)
+        past_rollback = None
+        for waited in poll(timeout):
+            service, verdict = self.observe(name, past_rollback)
             state = read(service, "UpdateStatus.State") or ""
+            if state == "rollback_completed" and not (waited or fresh or rolled_back):  # it has restored what is wanted
+                past_rollback = service["UpdateStatus"]
+                service, verdict = self.observe(name, past_rollback)
             if rolled_back and state == "rollback_completed" and verdict.running == verdict.desired:
                 return verdict
             if verdict.kind == rollout.FAILED and not (rolled_back and state == "rollback_completed"):
-                raise ClientError(self._describe_rollback(service, verdict) if "rollback" in state else verdict.text)
+                describe = self._describe_rollback if "rollback" in state else self._describe_progress
+                raise ClientError(describe(service, verdict))
             hold = verdict.hold / SECOND if fresh or verdict.last_failure > recently else 0.0
             lasted = stability.measure((verdict.kind, verdict.marker), time.monotonic())
             if not rolled_back and verdict.has_converged(lasted, hold):
                 if not verdict.desired and mode_of(service["Spec"]) == "global":
                     self.warnings.append(f"the global service {name} runs on no node; check its placement")
                 return verdict
-        raise ClientError(f"not converged after {timeout} s. {verdict.text}")
+        raise ClientError(f"not converged after {timeout} s. {self._describe_progress(service, verdict)}")

@@ -13,3 +13,11 @@ ON_DEMAND_LEVEL = 7
 def keep_waiting(present: Mapping[str, str], wanted: Mapping[str, str]) -> dict[str, str]:
     """Return a job's new labels. One that loses its schedule gets ON_DEMAND, or else each update would run it."""
     return {CRON: ON_DEMAND, **wanted} if CRON in present else dict(wanted)
+
+
+def describe_left_job(command: str) -> str:
+    """Explain what to do about a job that has outlived its deployment. `command` ends it."""
+    return (
+        f"a migration may hold locks, and is never stopped unasked. Wait for it, or end it with {command}. "
+        "Its database may still finish the last query"
+    )

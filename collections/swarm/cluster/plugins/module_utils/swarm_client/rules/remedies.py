@@ -29,6 +29,7 @@ class Action(enum.Enum):
     VERB = "`swarm {}`", "`swarmctl {}`"
     DOCKER = "`swarm docker {}`", "`docker --context swarm {}`"
     LOAD_IMAGE = "`docker save {} | swarm docker load`", "`docker save {}`, and `docker load` on a manager"
+    END_JOB = "`swarm down {}`", "swarm_service and state: absent"
     SAME_RUN = "this command", "this playbook"
     INSTALL = "`swarm init`", "site.yml"
     UPGRADE = "`swarm upgrade`", "playbooks/upgrade.yml"

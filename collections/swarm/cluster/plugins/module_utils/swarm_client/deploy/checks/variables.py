@@ -82,11 +82,16 @@ def hide_diff_values(before: Json, after: Json, desired: Desired) -> tuple[Json,
     return _hide_entries(before, after, values) if values else (before, after)
 
 
-def mask_values(text: str, values: Mapping[str, str]) -> str:
+def mask_log_line(line: str, values: Mapping[str, str]) -> str:
+    """Mask a line that a program has written. There, ${NAME} would look like a variable that was not expanded."""
+    return mask_values(line, values, "[the value of {}]")
+
+
+def mask_values(text: str, values: Mapping[str, str], mask: str = "${{{}}}") -> str:
     """Return a message with ${NAME} in place of each value, also where Python has quoted it."""
     names = {form: name for name, value in values.items() for form in (value, repr(value)[1:-1]) if form in text}
     pattern = "|".join(map(re.escape, sorted(names, key=len, reverse=True)))
-    return re.sub(pattern, lambda found: f"${{{names[found[0]]}}}", text) if names else text
+    return re.sub(pattern, lambda found: mask.format(names[found[0]]), text) if names else text
 
 
 def mask_finding(finding: Finding, values: Mapping[str, str]) -> Finding:

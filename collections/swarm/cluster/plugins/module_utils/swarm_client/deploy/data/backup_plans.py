@@ -183,11 +183,11 @@ def _list_restore_steps(
     aim = "To return to that data and give up all later changes"
     arguments = [f"{it['Volume']} {it['Snapshot']['ID'][:ID]}" for it in backups]
     if backups[0]["Snapshot"]["Dump"]:
-        return [f"{aim}, load the output of `swarm volume dump {arguments[0]}` into the database after the rollback."]
+        return [f"{aim}, load the output of `swarm volume dump {arguments[0]}` into the database."]
     if len(backups) == 1:
-        return [f"{aim}, run `swarm volume restore {arguments[0]}` after the rollback."]
+        return [f"{aim}, run `swarm volume restore {arguments[0]}`."]
     if level >= TOGETHER_LEVEL:
-        return [f"{aim}, run `swarm volume restore {arguments[0]} --together` after the rollback."]
+        return [f"{aim}, run `swarm volume restore {arguments[0]} --together`."]
     names = {it["Volume"] for it in backups}
     users = sorted({user for it in volumes if it["Name"] in names for user in it["Services"]})
     replicas = {user: read(services.get(user), "Spec.Mode.Replicated.Replicas") for user in users}
@@ -197,4 +197,4 @@ def _list_restore_steps(
         *(f"{_SCALE} {user}={count}" for user, count in replicas.items() if count),
     ]
     why = "These volumes belong together, so no task may run until all are restored."
-    return [f"{why} {aim}, run these after the rollback:", *(f"  {step}" for step in steps)]
+    return [f"{why} {aim}, run these:", *(f"  {step}" for step in steps)]

@@ -167,11 +167,16 @@ class Applier:
 
         write_once(lambda: self._services.send(service, spec, shares_routes=change.shares_routes), has_arrived)
 
-    def _declare_service(self, change: DeclareService) -> None:
-        spec, service = copy.deepcopy(change.spec), change.current
+    def complete_spec(self, change: DeclareService) -> Json:
+        """Return a change's spec with the ids of the secrets and configs that this run has created."""
+        spec = copy.deepcopy(change.spec)
         for word in ("Secret", "Config"):
             for entry in read(spec, f"TaskTemplate.ContainerSpec.{word}s") or []:
                 entry[f"{word}ID"] = self._ids.get((word.lower(), entry[f"{word}Name"]), entry[f"{word}ID"])
+        return spec
+
+    def _declare_service(self, change: DeclareService) -> None:
+        spec, service = self.complete_spec(change), change.current
         for left in reversed(range(ATTEMPTS)):
             try:
                 self._send_spec(change, service, spec)

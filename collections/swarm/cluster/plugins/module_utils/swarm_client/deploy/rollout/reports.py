@@ -2,17 +2,24 @@
 
 from __future__ import annotations
 
+import contextlib
 import struct
+from collections import Counter
+from datetime import UTC, datetime
 
 from ...api.answers import Json
 from ...api.client import Client
 from ...api.errors import ClientError
+from ...resources import logs
 from ...resources.ends import read_causes
 from ...resources.patch import read
 from ...resources.publications import list_port_addresses
+from ...rules.words import format_count
 from ..progress import is_rolled_back, is_setting_up
 
 LOG_LINES = 20
+MOST_PATHS = 3
+SEARCH_SECONDS = 3  # the bad version serves meanwhile
 
 
 def list_addresses(services: list[Json], tasks: list[Json], nodes: list[Json]) -> list[Json]:
@@ -108,6 +115,21 @@ def quote_running_tasks(client: Client, tasks: dict[str, list[Json]]) -> list[st
         if running and (log := _read_log(client, running[0])):
             lines += [f"the last log lines of {name}:", *(f"  {line}" for line in log)]
     return lines
+
+
+def describe_failed_requests(client: Client, stack: str, since: str) -> list[str]:
+    """Return the paths that have failed most often since this time of the cluster, and the command that lists all."""
+    seconds, counts = int(datetime.fromisoformat(since[:19]).replace(tzinfo=UTC).timestamp()), Counter[str]()
+    with contextlib.suppress(ClientError):  # the command still helps
+        search = logs.Search(client.with_timeout(SEARCH_SECONDS), stack, requests=1, since=seconds, limit=1000)
+        for line in search.read_lines():
+            status, method, place, *_rest = [*line.text.split(), "", "", ""]
+            if status == "---" or status.startswith("5"):  # the others were only slow
+                answer = "got no answer" if status == "---" else f"answered {status}"
+                counts[f"{method} /{place.partition('/')[2]} {answer}"] += 1
+    worst = [f"{request} ({format_count(count, 'time')})" for request, count in counts.most_common(MOST_PATHS)]
+    lines = [f"most failed requests: {', '.join(worst)}"] if worst else []
+    return [*lines, f"`swarm logs -p {stack} --requests` lists the visitors' failed requests."]
 
 
 def _describe_health_check(client: Client, container: str) -> list[str]:

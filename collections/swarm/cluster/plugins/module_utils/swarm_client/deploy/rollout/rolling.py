@@ -14,16 +14,17 @@ from ...api.waits import explain_wait
 from ...resources.patch import labels_of, read
 from ...resources.rollout import Stability
 from .. import progress
-from ..changes import BackUp, BuildImage, DeclareService, Plan, Remove, describe_new_schema
-from ..checks.variables import mask_values
+from ..changes import BackUp, BuildImage, DeclareService, Plan, Remove, describe_migrations
+from ..checks.variables import mask_log_line
 from ..desired import STARTED, Options
 from ..image.images import collect_image_ids
 from ..progress import FAILED, LIVE, READY, UP, WAITING, WORKING, Status, Watch
 from ..state import State, make_stack_filter
+from . import running_jobs
 from .applying import Applier
 from .deadline import Deadline
 from .leftovers import Step, Withdrawal, describe_withdrawal, plan_withdrawal
-from .reports import describe_failure, list_addresses, quote_running_tasks
+from .reports import describe_failed_requests, describe_failure, list_addresses, quote_running_tasks
 from .site import SiteCheck
 from .takeover import plan_repair, swap_images
 
@@ -61,7 +62,8 @@ def list_unmet_dependencies(short: str, needs: dict[str, dict[str, str]], status
 
 class Rollout:
     """`statuses` and `services` are the latest, by the names in the file. `withdraws`: a failure ends the new tasks
-    that have found no host. `restore_images` is called after a failover, and returns the new id of each lost image."""
+    that have found no host. `restore_images` is called after a failover, and returns the new id of each lost image.
+    `version` is the word for what the plan brings. `culprit` is the service that has made the run fail, or SITE."""
 
     def __init__(
         self,
@@ -74,12 +76,14 @@ class Rollout:
         withdraws: bool = False,
         restore_images: Callable[[], dict[str, str]] = dict,
         site: SiteCheck | None = None,
+        version: str = "new",
     ) -> None:
-        self.site = site
+        self.site, self.culprit, self._version = site, "", version
         self.foreign: set[str] = set()  # the services that another client has changed
         self._client, self._state, self._plan = client, state, plan
         self._applier, self._options, self._withdraws = applier, options, withdraws
         self._due = dict(plan.services)
+        self._busy_jobs: set[str] = set()  # those whose earlier run has not ended
         self._restore_images, self._failovers = restore_images, client.count_failovers()
         self._earlier = progress.collect_ended_ids(state.tasks)
         self._is_resumed = bool(state.history) and state.history[-1].result in ("running", "interrupted", "failed")
@@ -173,6 +177,20 @@ class Rollout:
         applied = (short for short in self._due if short in self._templates and short in services)
         return [self._due[it].name for it in applied if services[it]["Spec"]["TaskTemplate"] == self._templates[it]]
 
+    def list_specs(self) -> dict[str, Json]:
+        """Return the specs of the plan, also those that were not sent, by the services' names in the cluster."""
+        return {change.name: self._applier.complete_spec(change) for change in self._due.values()}
+
+    def has_migrated(self) -> bool:
+        """Return whether all jobs that other services wait for have completed."""
+        awaited = {job for needs in self._plan.needs.values() for job, wait in needs.items() if wait == "completed"}
+        return all(self.statuses[job].state == READY for job in awaited)
+
+    def has_bad_answers(self) -> bool:
+        """Return whether the run has failed because of what the services answer, although their tasks run."""
+        is_refuted = progress.is_refuted(self.services.get(self.culprit, {}))
+        return self.culprit == SITE or (is_refuted and bool(self.statuses[self.culprit].evidence))
+
     def _judge_site(self) -> dict[str, Status]:
         """Return the line of the site check. It runs once all servers have the new version, during their watch."""
         last = [short for short, it in self._due.items() if progress.CRON_LABEL in labels_of(it.spec)]
@@ -221,6 +239,8 @@ class Rollout:
                 if others := list_unmet_dependencies(short, self._plan.needs, self.statuses):
                     self.statuses[short] = Status(WAITING, f"waiting for {', '.join(others)}")
                     continue
+                if self._awaits_earlier_run(self._due[short]):
+                    continue
                 began = time.monotonic()
                 self._prepare_service(short, show)
                 deadline.add_time(time.monotonic() - began)
@@ -228,6 +248,20 @@ class Rollout:
                     return
                 self._applier.apply_change(self._due[short])
             self._watches[short] = self._make_watch(short)
+
+    def _awaits_earlier_run(self, change: DeclareService) -> bool:
+        """Return whether a deployment must leave a job alone for now. Its update would kill a migration."""
+        self._busy_jobs.discard(change.short)
+        job = change.current
+        if not (self._withdraws and job and running_jobs.may_be_migration(job)):
+            return False
+        had_tasks = any(task["Status"]["State"] not in progress.ENDED for task in self._state.list_tasks(job))
+        if not had_tasks or change.short in self._plan.smoke_tests or not running_jobs.is_running(self._client, job):
+            return False
+        advice = running_jobs.advise_end(self._state.stack, change.name)
+        self.statuses[change.short] = Status(WAITING, f"waiting until its earlier run has ended; {advice} ends it")
+        self._busy_jobs.add(change.short)
+        return True
 
     def _make_watch(self, short: str) -> Watch:
         """Return a service's watch. A deployment that has ended early may not have watched its young tasks."""
@@ -240,7 +274,17 @@ class Rollout:
         check, must_end = read(service, "AnswerCheck"), short in self._plan.smoke_tests
         replaced = self._state.list_tasks(service) if service and short in self._due else []
         was_running = any(task["Status"]["State"] == "running" for task in replaced)
-        return Watch(short in self._due, self._earlier, self._settled, proven, check, is_strict, must_end, was_running)
+        return Watch(
+            short in self._due,
+            self._earlier,
+            self._settled,
+            proven,
+            check,
+            is_strict,
+            must_end,
+            was_running,
+            self._version,
+        )
 
     def _find_settled(self) -> frozenset[str]:
         """Return the tasks whose state is old. The cluster's time costs a request, and matters only if a server has an
@@ -252,7 +296,7 @@ class Rollout:
         return frozenset()
 
     def _may_begin(self, short: str) -> bool:
-        return not list_unmet_dependencies(short, self._plan.needs, self.statuses)
+        return short not in self._busy_jobs and not list_unmet_dependencies(short, self._plan.needs, self.statuses)
 
     def _prepare_service(self, short: str, show: Show) -> None:
         """Make the backups that come before a service, and end its predecessors. Both have their own time limits."""
@@ -314,8 +358,9 @@ class Rollout:
 
     def _judge_answers(self) -> None:
         """Fail the services that still answer badly when nothing else is left to wait for."""
+        # What cannot begin yet, such as a smoke test, waits for a suspect.
         active = [it for short, it in self.statuses.items() if short in self._watches or self._may_begin(short)]
-        is_last = all(status.state == READY or status.answers_badly for status in active)
+        is_last = not self._busy_jobs and all(status.state == READY or status.answers_badly for status in active)
         suspects = [short for short, status in self.statuses.items() if status.answers_badly and is_last]
         waited = self._recovery.measure(suspects, self._observed_at)
         created = [short for short, change in self._due.items() if not change.current and short in self.services]
@@ -330,17 +375,25 @@ class Rollout:
                 self.statuses[short] = replace(status, text=f"{status.text}; {reason}")
 
     def _make_failure(self, short: str, cause: str) -> ClientError:
+        self.culprit, stack = short, self._state.stack
+        # The cluster's evidence counts the visitors' requests, but only the routers' logs have their paths.
+        is_of_visitors = self.has_bad_answers() and " request" in cause
+        requests = (
+            describe_failed_requests(self._client, stack, self._applier.read_start_time()) if is_of_visitors else []
+        )
         if short == SITE:
             changed = {self._state.to_full_name(it): self._tasks.get(it, []) for it in self._due}
-            logs = [mask_values(line, self._plan.confidential) for line in quote_running_tasks(self._client, changed)]
-            return ClientError("\n".join([f"the site does not work: {cause}", *logs]))
+            logs = [*requests, *quote_running_tasks(self._client, changed)]
+            return self._quote_logs(f"the site does not work: {cause}", logs)
         status, service = self.statuses[short], self.services.get(short)
         is_refuted = status.evidence and read(service, "AnswerCheck.State") == "failed"
         is_doubted = read(service, "AnswerCheck.Evidence") and read(service, "AnswerCheck.State") == "checking"
         checked = self._templates[short] if is_refuted or is_doubted else None
         quoted = describe_failure(self._client, service, self._earlier, checked) if service else []
-        lines = [f"service {self._state.to_full_name(short)}: {cause}"]
-        return ClientError("\n".join([*lines, *(mask_values(line, self._plan.confidential) for line in quoted)]))
+        return self._quote_logs(f"service {self._state.to_full_name(short)}: {cause}", [*requests, *quoted])
+
+    def _quote_logs(self, cause: str, lines: list[str]) -> ClientError:
+        return ClientError("\n".join([cause, *(mask_log_line(line, self._plan.confidential) for line in lines)]))
 
     def _withdraw_tasks(self) -> dict[str, Withdrawal]:
         """End the tasks of this run that have found no host, and return what has happened to their services."""
@@ -381,7 +434,7 @@ class Rollout:
         if names := ", ".join(it.name for it in replaced if it.kind == "service"):
             lines.append(f"removed already, until you roll the stack back: {names}")
         if old and (jobs := self._list_migrations()):
-            lines.append(describe_new_schema(jobs, old))
+            lines.append(describe_migrations(jobs, old))
         return lines
 
     def _list_migrations(self) -> list[str]:

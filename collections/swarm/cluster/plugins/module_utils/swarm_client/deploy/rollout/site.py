@@ -4,17 +4,22 @@ from __future__ import annotations
 
 import time
 from dataclasses import replace
+from functools import partial
 
 from ...api.answers import Json
-from ...api.client import Client
+from ...api.client import RETRY_SECONDS, Client
+from ...api.errors import Kind
 from ...api.failover import write_once
-from ...api.polling import poll
+from ...api.polling import poll, retry_request
 from ...resources import history
+from ...resources.patch import labels_of
+from ...resources.routes import HOST_LABEL
 from ..progress import FAILED, READY, WORKING, Status
+from ..state import State
 
 LEVEL = 7
 POLL = 0.05  # seconds
-RECOVERY_SECONDS = 30
+RECOVERY_SECONDS = 45
 _RECOVERIES = {
     READY: "the site answers as before",
     WORKING: "the site may not work yet",
@@ -29,6 +34,7 @@ class SiteCheck:
     def __init__(self, client: Client, entry_id: str) -> None:
         self._client, self._path, self._round = client, f"{history.PATH}/{entry_id}/site", 0
         self.doubt = ""  # the evidence of a pass that deserves a warning
+        self.is_down = False  # the last result is that a probe has failed, and not only some visitors
 
     def record_baseline(self) -> None:
         """Let the cluster note what the routes answer. Call this before the first change."""
@@ -40,19 +46,32 @@ class SiteCheck:
         answer = self._ask("after")
         evidence = answer.get("Evidence", "")
         self.doubt = evidence if answer.get("Doubtful") else ""
+        self.is_down = bool(answer.get("Down"))
         return Status(_STATES[answer["State"]], evidence, evidence=evidence)
 
     def begin_round(self) -> None:
         """Discard the evidence, because the stack has changed again."""
         self._round += 1
 
-    def await_recovery(self) -> Status:
+    def await_recovery(self, seconds: float = RECOVERY_SECONDS) -> Status:
         """Check the site again after the release has gone back. The text is the line for the report, or empty."""
         self.begin_round()
-        for _waited in poll(RECOVERY_SECONDS, POLL):
+        for _waited in poll(seconds, POLL):
             if (status := self.read_status()).state != WORKING:
                 break
         return replace(status, text=status.evidence and f"{_RECOVERIES[status.state]}: {status.evidence}")
 
     def _ask(self, phase: str) -> Json:
-        return dict(write_once(lambda: self._client.post(self._path, {"Phase": phase, "Round": self._round})))
+        """A question may be repeated, so it waits out an election as a read does."""
+        ask = partial(write_once, lambda: self._client.post(self._path, {"Phase": phase, "Round": self._round}))
+        return dict(retry_request(ask, lambda error: error.kind in (Kind.ELECTION, Kind.LEADER_LOST), RETRY_SECONDS))
+
+
+def begin_site_check(client: Client, state: State, entry_id: str) -> SiteCheck | None:
+    """Return the check with its baseline; None without a site or a history. Call this before the first change."""
+    has_site = any(HOST_LABEL in labels_of(service) for service in state.services.values())
+    if not has_site or not entry_id or state.level < LEVEL:
+        return None
+    check = SiteCheck(client, entry_id)
+    check.record_baseline()
+    return check

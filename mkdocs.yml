@@ -176,6 +176,7 @@ nav:
           - design/clones.md
           - design/command.md
           - design/deployment.md
+          - design/search.md
           - design/dns.md
           - design/gossip.md
           - design/images.md

@@ -88,8 +88,11 @@ class StackRules:
         self._pages = frozenset()  # that worked there
         self._has_failed = False  # since the last success
         self._has_warned = False  # the last success asked the user to check the site
+        self._was_calm = False  # the status had no problems before the last command
+        self._has_returned = False  # the last command was a failed release that has gone back from there
 
     def judge_any(self, act, may_wait):
+        self._has_returned = False
         require(act.after.others == act.before.others, 8, "another stack has changed")
         if act.is_undisturbed and not has_stuck_migration(act.after) and not may_wait:
             require(not TIMED_OUT.search(act.result.error), 7, "a command waited until its timeout")
@@ -115,6 +118,7 @@ class StackRules:
             self._judge_failure(act, wanted)
         if act.is_undisturbed and has_stuck_migration(after):
             self._require_migration_named(result.error, "the error")
+        self._was_calm = False
         self._note_ending(act)
 
     def _judge_pages(self, act):
@@ -135,6 +139,7 @@ class StackRules:
             require(after.declared == home or is_forward, 3, "a failed release has not gone back", after.declared)
             if not has_stuck_migration(after) and not is_forward:
                 require(self._pages <= after.pages, 3, "the site does not work after the return")
+                self._has_returned = self._was_calm and act.before.has_all_hosts and "/" in after.pages
                 # Without a health check, nothing tells a wrong port from a slow start.
                 if self._project.healthcheck and "/" in act.before.pages:
                     require(act.outage <= LONGEST_OUTAGE, 7, "a broken release served for long", f"{act.outage:.0f} s")
@@ -191,6 +196,11 @@ class StackRules:
         """`problems`: the text of what `swarm status` says about the stack."""
         if has_stuck_migration(sight):
             self._require_migration_named(problems, "status")
+        if self._has_returned and sight.has_all_hosts:
+            # A migration cannot be undone, so its failure stays.
+            left = [line for line in problems.splitlines() if not line.startswith(f"{self._stack}_migrate")]
+            require(not left, 3, "a release that has gone back has left a problem", left)
+        self._was_calm, self._has_returned = not problems, False
         if problems or not sight.has_all_hosts:
             return
         if self._home is not None:

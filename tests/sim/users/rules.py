@@ -115,7 +115,7 @@ class StackRules:
                 is_whole or "job migrate to complete: it failed" not in result.error.replace(f"{STACK}_", "")
             )
             require(not (version.is_good and is_possible), 6, "a good release has failed")
-            self._judge_failure(act, wanted)
+            self._judge_failure(act, wanted, version)
         if act.is_undisturbed and has_stuck_migration(after):
             self._require_migration_named(result.error, "the error")
         self._was_calm = False
@@ -130,7 +130,7 @@ class StackRules:
         rule = 6 if self._has_failed else 1
         require(not lost, rule, "exit code 0, but the site is worse", sorted(lost))
 
-    def _judge_failure(self, act, wanted):
+    def _judge_failure(self, act, wanted, version):
         after, home = act.after, self._home
         if home is None or act.new_entry is None:  # nothing to return to, or refused before any change
             return
@@ -143,7 +143,8 @@ class StackRules:
                 # Without a health check, nothing tells a wrong port from a slow start.
                 if self._project.healthcheck and "/" in act.before.pages:
                     require(act.outage <= LONGEST_OUTAGE, 7, "a broken release served for long", f"{act.outage:.0f} s")
-        elif can_serve(wanted, after.schema):
+        # A release whose own migration does not complete never starts, so there is nothing to go forward to.
+        elif can_serve(wanted, after.schema) and not version.flaws & {Flaw.MIGRATION, Flaw.LOCK}:
             require("/" in after.pages, 3, "going back has taken down a site that the release could serve")
             require("forward again" in act.result.error, 3, "the error does not say that it went forward again")
 

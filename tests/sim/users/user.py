@@ -1,6 +1,7 @@
 """The user of one sequence: keeps the project's files, runs commands, and has each of them judged."""
 
 import asyncio
+import itertools
 import json
 
 from swarm_agent.manager.predicates import ACTIVE, update_state
@@ -76,8 +77,10 @@ class User:
 
     async def rest(self):
         """Wait until the cluster has done what it can do alone, and then ask `swarm status`."""
-        cluster, last = self.cluster, self.terminal.results[-1]
-        await asyncio.sleep(EXPIRY + 5 if last.struck else 8)
+        cluster = self.cluster
+        # Until its lock has expired, nobody can tell a dead client from a slow one.
+        recent = itertools.takewhile(lambda it: it.line != "swarm status", reversed(self.terminal.results))
+        await asyncio.sleep(EXPIRY + 5 if any(it.struck for it in recent) else 8)
         for _second in range(LONGEST_UPDATE):
             is_updating = any(update_state(service) in ACTIVE for service in cluster.view.all(Service))
             if not is_updating and all(it.is_up for it in cluster.programs.processes.values()):

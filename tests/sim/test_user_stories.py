@@ -90,3 +90,8 @@ def test_a_first_release_fails_in_words_while_a_job_still_waits_for_its_turn():
     project = Project(proxy=True, healthcheck=True, migration=True, scheduled_job=True, smoke_test=True)
     (release,) = check(project, Deploy(flaw=Flaw.ERRORS), seed=107)
     assert release.code == 1
+
+
+@pytest.mark.xfail(strict=True, reason="the visitors of a renamed routed service are not watched")
+def test_a_renamed_routed_service_that_breaks_a_page_fails_the_release():
+    check(Project(healthcheck=True, visitors=True), Deploy(), Deploy(flaw=Flaw.PAGE, renames="web"))

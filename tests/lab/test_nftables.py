@@ -25,12 +25,15 @@ AS_A_SERVER = "printf 'net.ipv4.ip_forward=0\\n' > /etc/sysctl.d/server.conf"
 
 @pytest.fixture(scope="module")
 def first(lab):
-    """`web` runs on host2, and publishes a port. Each host has a task `client` and a plain container."""
+    """`web` runs on host2, and publishes a port. Each host has two further tasks and a plain container."""
     first = cluster(lab)
     first.docker("network create --driver overlay --ipv6 --attachable front")
     service = ("service", "create", "--detach", "--network=front")
     first.docker(*service, "--name=web", "--constraint=node.role==worker", f"--publish={PORT}:80", "whoami")
     first.docker(*service, "--name=client", "--mode=global", "alpine", "sleep", "1d")
+    first.docker(
+        f"service create --detach --name=alone --mode=global -p mode=host,published={PORT + 1},target=80 whoami"
+    )
     for host in lab:
         host.engine("run --detach --restart=always --name=plain --publish=53:80/udp whoami")
     for name in ("attached", "stopped"):
@@ -45,6 +48,8 @@ def check_paths(lab):
     for host in lab:
         eventually(lambda host=host: http(host, PORT))
         assert http(host, PORT)["peer"]["address"] == lab.machine_address
+        eventually(lambda host=host: http(host, PORT + 1))
+        host.engine("exec", *task_containers(host, "alone"), "busybox", "ping", "-c1", "-W5", "db.cloud.test")
         [client] = eventually(lambda host=host: task_containers(host, "client"))
         port = f"{host.address}:{PORT}"
         for container, place in (("plain", port), (client, port), (client, "web")):
@@ -77,7 +82,9 @@ def test_a_host_boots_without_forwarding_and_becomes_no_router(lab, first):
     host.exec(f"{AS_A_SERVER}; sync")
     host.kill()
     host.start()
+    host.exec(f"ufw allow from {lab.home.load().network} && ufw --force enable")
     check_paths(lab)
+    host.exec("ufw --force disable")
     for name, net in (("public", "192.0.2"), ("private", "198.51.100")):
         host.exec(
             f"ip netns add {name}; ip link add {name} type veth peer name way netns {name}; ip link set {name} up; "

@@ -5,11 +5,11 @@ With live-restore, an engine that starts with another image store or data root l
 
 import asyncio
 import os
-import shutil
 import signal
 import subprocess
 
 import pytest
+from msgspec.structs import replace
 
 from swarm_agent.backups.errors import BackupError
 from swarm_agent.backups.pause import writers_of
@@ -19,7 +19,7 @@ from swarm_agent.model.states import TaskState
 from swarm_agent.worker.task_state import FORGOTTEN
 from tests.support.engine_choice import choose_engine
 from tests.support.private_engine import IMAGE, PrivateEngine, missing
-from tests.support.volume_hosts import VolumeHost
+from tests.support.volume_hosts import VolumeHost, install_rsync
 from tests.support.waiting import until
 from tests.support.workerkit import Bench, make_task
 
@@ -150,23 +150,25 @@ async def test_somebody_elses_forgotten_writer_stays_and_blocks_the_volume(serve
     assert server.read_log() == ["started", "stopped", "started"]
 
 
-async def test_no_task_starts_on_a_data_root_that_was_copied_under_a_running_task(server):
+@pytest.mark.parametrize("attributes", ["-aHAX", "-a"])
+async def test_no_task_starts_on_a_data_root_that_was_copied_under_a_running_task(server, attributes):
+    install_rsync()
     task = await server.run(server.make_writer())
     former, copy = server.engine.data_root, server.engine.folder / "copy"
 
     def copy_root():
         server.engine.stop()
-        shutil.rmtree(copy / "volumes", ignore_errors=True)
-        parts = [former] if not copy.exists() else [it for it in former.iterdir() if "volumes" in it.name]
-        subprocess.run(["cp", "-ax", *parts, copy], check=True)
+        subprocess.run(["rsync", attributes, "--one-file-system", f"{former}/", copy], check=True)
         server.engine.data_root = server.host.root = copy
         server.start_engine()
 
     await asyncio.to_thread(copy_root)
-    await server.host.found("data", lambda it: "older" in it.doubt)
+    found = await server.host.found("data", lambda it: "former data root" in it.doubt)
+    server.host.order(own=[replace(server.own, stamp=found.stamp)])  # the leader remembers the highest count
     server.bench.change(gone=(task.id,))
-    await server.waits(successor := server.make_writer(), "older")
+    await server.waits(successor := server.make_writer(), "rsync -aHAX --delete")
     await until(lambda: not is_writer(server.pids[0]))
-    await asyncio.to_thread(copy_root)
+    command = ["rsync", "-aHAX", "--delete", f"{former}/volumes/data/", f"{copy}/volumes/data/"]
+    await asyncio.to_thread(subprocess.run, command, check=True)
     await server.run(successor)
     assert server.read_log() == ["started", "stopped", "started"]

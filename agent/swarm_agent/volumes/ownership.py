@@ -171,7 +171,7 @@ class Ownership:
     async def _compare_mounts(self, order: Own) -> None:
         """Put the volume in doubt if its task still writes to the folder in the engine's former data root."""
         held = await self.look(order.name)
-        if held.marker is not None and not held.doubt() and await self.engine.is_written_elsewhere(order.name):
+        if held.marker is not None and await self.engine.is_written_elsewhere(order.name):
             log.error("volume %s: a container writes to another folder, so this copy is outdated", order.name)
             await to_thread(stamps.mark_outdated, self.store, order.name, held.marker)
         self.compared.add(order.name)

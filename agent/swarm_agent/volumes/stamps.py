@@ -26,6 +26,7 @@ class Stamp(msgspec.Struct, frozen=True):
     count: int
     is_mount: bool = False  # the folder is a mount point
     is_on_folder: bool = True  # False on a file system without extended attributes
+    is_outdated: bool = False  # the folder is a copy, and a task went on writing to the original
 
 
 class Stamps(msgspec.Struct, frozen=True):
@@ -46,6 +47,11 @@ class Stamps(msgspec.Struct, frozen=True):
     def doubt(self, name: str, expected: int) -> str:
         """Why the folder may not hold the volume's latest data; "" if it does. `expected`: the leader's count."""
         noted, count = self.noted, self.count
+        if any(it is not None and it.is_outdated for it in (noted, self.on_folder)):
+            return (
+                f"volume {name} lacks what its task wrote in the engine's former data root; stop the service, and copy "
+                f"volumes/{name}/ from there again with `rsync -aHAX --delete`"
+            )
         if noted is not None and noted.is_mount and not self.is_mount:
             return f"the folder of volume {name} was a separate disk, which is not mounted now"
         if noted is not None and noted.is_on_folder:
@@ -57,7 +63,7 @@ class Stamps(msgspec.Struct, frozen=True):
         if count < expected:
             return (
                 f"the data of volume {name} is older than the cluster last recorded, for "
-                "example after a disk snapshot was restored, or the data root was copied while a task ran"
+                "example after a disk snapshot was restored"
             )
         return ""
 
@@ -76,10 +82,14 @@ def read(store: VolumeStore, name: str, marker: Marker) -> Stamps:
 
 
 def mark_outdated(store: VolumeStore, name: str, marker: Marker) -> None:
-    """Put the note ahead of the folder, so that the data is in doubt until both are replaced."""
+    """Put the data in doubt until the folder is copied again. The count stays, so that the original remains valid."""
     before = read(store, name, marker)
-    note = Stamp(marker.id, marker.generation, before.count + 1, before.is_mount)
-    write_private(store.folder("markers", name) / NOTE, msgspec.json.encode(note))
+    stamp = Stamp(marker.id, marker.generation, before.count, before.is_mount, is_outdated=True)
+    try:
+        os.setxattr(store.data(name), ATTRIBUTE, msgspec.json.encode(stamp))
+        sync_folder(store.data(name))
+    except OSError:  # without extended attributes, only `swarm volume adopt` ends the doubt
+        write_private(store.folder("markers", name) / NOTE, msgspec.json.encode(stamp))
 
 
 def advance(store: VolumeStore, name: str, marker: Marker) -> None:

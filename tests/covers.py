@@ -110,7 +110,7 @@ ROWS = (
     ("P/*/swarm_engine.py P/*/engineconfig.py", "engine_reload"),
     ("A/network/*nftables.py A/network/bridge_networks.py", "nftables"),
     (
-        "A/system/container_processes.py A/worker/survivors.py A/volumes/writers.py U/engine_storage.py",
+        "A/system/container_processes.py A/worker/survivors.py A/volumes/writers.py U/engine_[sf]*.py",
         "forgotten_containers store_switch",
     ),
     ("A/system/shutdown.py A/daemon.py P/*/engine_changes.py P/*/own_files.py P/*/agent_units.py", "shutdown"),

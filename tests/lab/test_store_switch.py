@@ -73,7 +73,11 @@ def test_each_direction_leaves_one_writer_and_loses_no_row(lab, tmp_path):
     refused = play("site.yml", "-e", '{"swarm_engine_daemon_options": {"data-root": "/srv/docker"}}', check=False)
     assert refused.returncode and "would keep running unseen: shop_db" in refused.stdout
 
-    host.exec(f"rm -f {DROP_IN}; systemctl daemon-reload")
+    host.exec("echo DOCKER_OPTS=--data-root=/srv/docker >> /etc/default/docker")
+    refused = play("site.yml", "-l", "host2", "-e", '{"swarm_engine_daemon_options": {"mtu": 1400}}', check=False)
+    assert refused.returncode and "to /srv/docker" in refused.stdout
+
+    host.exec(f"sed -i /srv.docker/d /etc/default/docker; rm -f {DROP_IN}; systemctl daemon-reload")
     for uses_containerd in (False, True):
         edit_engine_options(host, {"features": {"containerd-snapshotter": uses_containerd}})
         assert ("io.containerd.snapshotter" in host.engine("info").out) == uses_containerd

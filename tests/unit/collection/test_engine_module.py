@@ -33,7 +33,7 @@ esac""",
     "apt-get": """echo "apt-get $*" >> log""",
     "systemctl": """
 if [ "$1" = show ]; then
-    printf 'LoadState=loaded\\nActiveState=%s\\nUnitFileState=enabled\\n' "$(cat active)"
+    printf 'LoadState=loaded\\nActiveState=%s\\nUnitFileState=enabled\\n' "$(cat active)"; cat unit 2> /dev/null || true
 else
     echo "$1 live-restore=$(cat live)" >> log
     test "$1" != reload || { sleep 0.3; grep -q '"live-restore": true' daemon.json && echo true > live
@@ -291,6 +291,27 @@ def test_options_that_keep_the_storage_are_applied_under_running_containers(host
     describe_storage(host, store, version, file)
     told = host.run(True, options=options)
     assert told["changed"] and not told.get("failed") and "next start" not in str(told.get("warnings"))
+
+
+@pytest.mark.parametrize(
+    ("flags", "variables", "words"),
+    [
+        ("--data-root /srv/docker", "", "to /srv/docker"),
+        ("$DOCKER_OPTS", '#DOCKER_OPTS=-s vfs\nDOCKER_OPTS="--dns 10.0.0.2 --data-root=/srv/docker"', "to /srv/docker"),
+        ("$STORE", "", "from classic to containerd"),
+        ("--data-root=/var/lib/docker $DOCKER_OPTS", "DOCKER_OPTS=--debug", ""),
+    ],
+)
+def test_no_restart_applies_a_flag_of_the_unit_that_changes_the_storage(host, flags, variables, words):
+    describe_storage(host, CLASSIC, "29.7.2", {})
+    unit = (
+        f"ExecStart={{ path=/usr/sbin/dockerd ; argv[]=/usr/sbin/dockerd -H fd:// {flags} ; ignore_errors=no }}",
+        "Environment=STORE=--feature=containerd-snapshotter=true",
+        f"EnvironmentFiles={host.folder}/variables (ignore_errors=yes)",
+    )
+    host.write(unit="\n".join(unit), variables=variables)
+    told = host.run(True, options={"mtu": 1400})
+    assert bool(told.get("failed")) == bool(words) and words in told.get("msg", "")
 
 
 def test_an_owners_edit_of_the_storage_is_named_and_not_applied(host):

@@ -28,8 +28,8 @@ Options = Mapping[str, Any]
 def list_switches(info: Options, before: Options, after: Options, version: str = "") -> list[str]:
     """Describe what a start with the options `after`, and with this `version`, changes about the engine's storage.
 
-    `info` describes the running engine, and `before` has the file's present options. An option that both lack may be
-    a flag in the engine's unit, so it changes nothing."""
+    `info` describes the running engine, and `before` has the present options. An option that both lack may come from
+    elsewhere, so it changes nothing."""
     if not info.get("Driver"):
         return []
     switches = [*_compare_root(info, before, after), *_compare_store(info, before, after, version)]

@@ -24,7 +24,8 @@ description:
   - With the firewall backend C(nftables), it sets C(ip-forward) to V(false) unless you have set it. The agent then
     turns IP forwarding on, and the engine starts without it.
   - While containers run, the module refuses to change the image store, the storage driver or the data root, because
-    the engine would lose track of them. It also refuses a restart that would apply such an edit of the file.
+    the engine would lose track of them. It also refuses a restart that would apply such an edit of the file
+    or of the unit's flags.
   - An engine in Docker's own swarm mode cannot have C(live-restore). Unless O(options) disables that option, the module
     leaves such an engine and its options as they are, and warns.
 version_added: 0.1.0
@@ -125,7 +126,12 @@ import contextlib
 import re
 from collections.abc import Iterator
 
-from ansible_collections.swarm.cluster.plugins.module_utils import engine_storage, engineconfig, system_survey
+from ansible_collections.swarm.cluster.plugins.module_utils import (
+    engine_flags,
+    engine_storage,
+    engineconfig,
+    system_survey,
+)
 from ansible_collections.swarm.cluster.plugins.module_utils.engine_changes import EngineChanges, hide_credentials
 from ansible_collections.swarm.cluster.plugins.module_utils.hostfacts import (
     ENGINE_SOCKET,
@@ -290,21 +296,34 @@ def choose_options(module, record, before):
     return after
 
 
+def find_switches(module: SwarmModule, info: dict, before: dict, after: dict) -> tuple[list[str], bool]:
+    """Return how the engine's next start changes its storage, and whether this run's options cause any of that."""
+    _code, shown, _errors = module.run_command(["systemctl", "show", module.params["service"], engine_flags.PROPERTIES])
+    flags, next_flags = engine_flags.read_flags(shown)
+    switches = engine_storage.list_switches(info, before | flags, after | next_flags, module.params["version"] or "")
+    pending = engine_storage.list_switches(info, before | flags, before | next_flags)
+    return switches, bool(switches) and switches != pending
+
+
 def require_same_storage(module: SwarmModule, switches: list[str], *, will_apply: bool) -> None:
     """Fail if this run would make the engine forget running containers. Warn if its next restart will."""
     try:
         running = engine_storage.list_endangered(Client(ENGINE_SOCKET, 60).get("/containers/json"))
     except ClientError as error:
         module.fail_json(msg=f"Cannot change {' and '.join(switches)}, because containers may be running: {error}")
-    effect = f"The engine's next start changes {' and '.join(switches)}. It then has none of its containers and images."
+    effect = (
+        f"The engine's next start changes {' and '.join(switches)}. It then has none of its containers and images, "
+        "and in another data root only the volumes that you have copied there."
+    )
+    places = f"{module.params['config']} and the flags of {module.params['service']}"
     if running and will_apply:
         names = ", ".join(running[:5]) + (f" and {len(running) - 5} more" if len(running) > 5 else "")
         module.fail_json(
             msg=f"{effect} Nothing was changed, because these containers would keep running unseen: {names}. "
             "Drain this host or stop its services, stop its other containers, and run this again. Or keep the former "
-            f"values in the engine's options and in {module.params['config']}."
+            f"values in the engine's options, {places}."
         )
-    module.warn(effect if will_apply else f"{effect} {module.params['config']} causes that; check that you want it.")
+    module.warn(effect if will_apply else f"{effect} If you do not want that, check {places}.")
 
 
 def would_suffer_from_reload(info, options):
@@ -415,8 +434,8 @@ def main():
     verb = engineconfig.needed_action(unloaded, after) if state["active"] else "start"
     if verb != "start" and asked["version"] and not brought and runs_another(module):
         verb = "restart"
-    switches = [] if spares_swarm else engine_storage.list_switches(info, before, after, asked["version"] or "")
-    if switches and switches != engine_storage.list_switches(info, before, before):
+    switches, are_asked = find_switches(module, info, before, after) if info and not spares_swarm else ([], False)
+    if are_asked:
         verb = "restart"  # after a reload, the change would strike at some later restart
     may_restart = brought and not spares_swarm
     reloads = state["active"] and (

@@ -37,6 +37,7 @@ from swarm_agent.model.network.rows import (
     PEERS,
     EndpointRow,
     PeerRow,
+    PortRow,
     decode_endpoint,
     decode_peer,
     encode_row,
@@ -119,6 +120,7 @@ class DataPlane:
         self._signatures: dict[str, bytes] = {}  # by task
         self._published: dict[str, PeerRow] = {}
         self._rows: dict[str, EndpointRow] = {}
+        self._lone_ports: dict[str, list[PortRow]] = {}  # by task; see NetworkTables
         self.names = ContainerNames(state.node_id, self._rows, self._refresh)
         self.consumers = Consumers()
         self.paths = PathMonitor(state.node_id, self._refresh, self._proof_changed)
@@ -393,6 +395,9 @@ class DataPlane:
         """Publish a task's row. Returns when every live host has applied it, or after ACK_TIMEOUT."""
         if row.addresses:  # other hosts have nothing to apply for a task without cluster networks
             await self._publish(self._signed(row))
+        elif ports := [port for port in row.ports if port.mode == "host"]:
+            self._lone_ports[row.task_id] = ports
+            self._refresh()
 
     async def deactivate(self, task_id: str) -> None:
         """Stop new traffic to a task. Returns when every live host has applied that, or after ACK_TIMEOUT."""
@@ -402,6 +407,8 @@ class DataPlane:
 
     async def withdraw(self, task_id: str) -> None:
         """Remove the row of a container that is gone."""
+        if self._lone_ports.pop(task_id, None):
+            self._refresh()
         if self._rows.pop(task_id, None) is not None and self.parts is not None:
             self.parts.gossip.withdraw(ENDPOINTS, task_id)
             self._refresh()
@@ -443,6 +450,7 @@ class DataPlane:
             members={one.host: f"node {one.id}" for one in members} | manager_addresses(self._welcome.managers),
             router=is_router(self._welcome.node),
             encryption=self._welcome.encryption,
+            lone_ports=[port for ports in self._lone_ports.values() for port in ports],
         )
         self.consumers.update(self.paths.marked(tables), partial(gossip.mark_applied, token))
         self._publish_peer_rows(gossip, network.public_key)

@@ -15,7 +15,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import replace
 
-from swarm_agent.model.network.rows import EndpointRow
+from swarm_agent.model.network.rows import PortRow
 
 from .names import MESH_LINK
 from .rules import BRIDGES
@@ -26,12 +26,12 @@ LAST_CHAIN = "SWARM-LAST"
 DEFAULT_BRIDGE = "docker0"  # of builds, and of tasks without a network
 
 
-def fit_to_nftables(state: KernelState, facts: HostFacts, own_rows: Iterable[EndpointRow]) -> None:
-    """Change a finished plan. `own_rows`: those of this host's tasks."""
+def fit_to_nftables(state: KernelState, facts: HostFacts, lone_ports: Iterable[PortRow]) -> None:
+    """Change a finished plan."""
     state.networks = {key: replace(it, unprotected=not it.internal) for key, it in state.networks.items()}
     own = (f"-s {subnet} -o {MESH_LINK} -j SWARM-OWN" for subnet in facts.engine_subnets)
     state.chains["nat", "SWARM-SOURCE"] = (*own, *state.chains["nat", "SWARM-SOURCE"])
-    ports = {(port.protocol, port.published) for row in own_rows for port in row.ports if port.mode == "host"}
+    ports = {(port.protocol, port.published) for port in lone_ports}
     rules = (
         *(f"-i {bridge} -j ACCEPT" for bridge in (BRIDGES, DEFAULT_BRIDGE)),
         f"-o {DEFAULT_BRIDGE} -m conntrack --ctstate RELATED,ESTABLISHED -j ACCEPT",

@@ -80,7 +80,7 @@ def plan(tables: NetworkTables, facts: HostFacts, cache: PlanCache | None = None
     on_ingress = {peer.gateway for _, peer in peers if peer.network_id == context.ingress_id}
     add_separation(state, facts, context.ingress_id, on_ingress, {task for part in parts for task in part.routed})
     if facts.engine_nftables:
-        fit_to_nftables(state, facts, (row for owner, row in tables.endpoints if owner == facts.node_id))
+        fit_to_nftables(state, facts, tables.lone_ports)
     return state
 
 

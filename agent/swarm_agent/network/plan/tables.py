@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from swarm_agent.model.network.addresses import DEFAULT_DATA_PATH_PORT, ip_of, mac_of
 from swarm_agent.model.network.dualstack import DualStack, dual_stack
-from swarm_agent.model.network.rows import EndpointRow, PeerRow
+from swarm_agent.model.network.rows import EndpointRow, PeerRow, PortRow
 from swarm_agent.model.objects import Network
 from swarm_agent.model.report.encryption_stages import EncryptionStage
 
@@ -34,6 +34,7 @@ class NetworkTables:
     router     whether this host is a router, whose ports no published port may take
     unreached  addresses of the tasks behind a broken path; balancers use them only if they have no others
     encryption the stage of the cluster's encryption
+    lone_ports the ports in host mode of this host's tasks that have no cluster network, and so no row
     """
 
     networks: Sequence[Network] = ()
@@ -45,6 +46,7 @@ class NetworkTables:
     router: bool = False
     unreached: frozenset[str] = frozenset()
     encryption: EncryptionStage = EncryptionStage.OFF
+    lone_ports: Sequence[PortRow] = ()
 
     @property
     def ingress_id(self) -> str:

@@ -4,6 +4,7 @@ With live-restore, an engine that starts with another image store or data root l
 """
 
 import asyncio
+import errno
 import os
 import signal
 import subprocess
@@ -16,6 +17,7 @@ from swarm_agent.backups.pause import writers_of
 from swarm_agent.model.objects import VolumeClaim
 from swarm_agent.model.specs import Mount
 from swarm_agent.model.states import TaskState
+from swarm_agent.volumes import stamps
 from swarm_agent.worker.task_state import FORGOTTEN
 from tests.support.engine_choice import choose_engine
 from tests.support.private_engine import IMAGE, PrivateEngine, missing
@@ -55,6 +57,15 @@ class Server:
         await asyncio.to_thread(self.engine.stop)
         self.engine.store = OTHER_STORE[self.engine.store]
         self.start_engine()  # it blocks, so that the worker finds the image
+
+    def copy_root(self, attributes):
+        """Move the data root as most guides say: stop the engine, copy, and start it."""
+        install_rsync()
+        self.engine.stop()
+        copy = self.engine.folder / "copy"
+        subprocess.run(["rsync", attributes, "--one-file-system", f"{self.engine.data_root}/", copy], check=True)
+        self.engine.data_root = self.host.root = copy
+        self.start_engine()
 
     def make_writer(self, script=WRITER, **more):
         claim = VolumeClaim(name="data", id=self.own.id, generation=1)
@@ -152,23 +163,32 @@ async def test_somebody_elses_forgotten_writer_stays_and_blocks_the_volume(serve
 
 @pytest.mark.parametrize("attributes", ["-aHAX", "-a"])
 async def test_no_task_starts_on_a_data_root_that_was_copied_under_a_running_task(server, attributes):
-    install_rsync()
-    task = await server.run(server.make_writer())
-    former, copy = server.engine.data_root, server.engine.folder / "copy"
-
-    def copy_root():
-        server.engine.stop()
-        subprocess.run(["rsync", attributes, "--one-file-system", f"{former}/", copy], check=True)
-        server.engine.data_root = server.host.root = copy
-        server.start_engine()
-
-    await asyncio.to_thread(copy_root)
+    task, former = await server.run(server.make_writer()), server.engine.data_root
+    await asyncio.to_thread(server.copy_root, attributes)
     found = await server.host.found("data", lambda it: "former data root" in it.doubt)
     server.host.order(own=[replace(server.own, stamp=found.stamp)])  # the leader remembers the highest count
     server.bench.change(gone=(task.id,))
     await server.waits(successor := server.make_writer(), "rsync -aHAX --delete")
     await until(lambda: not is_writer(server.pids[0]))
-    command = ["rsync", "-aHAX", "--delete", f"{former}/volumes/data/", f"{copy}/volumes/data/"]
+    command = ["rsync", "-aHAX", "--delete", f"{former}/volumes/data/", f"{server.host.root}/volumes/data/"]
     await asyncio.to_thread(subprocess.run, command, check=True)
     await server.run(successor)
     assert server.read_log() == ["started", "stopped", "started"]
+
+
+async def test_a_copy_stays_outdated_if_its_task_ends_before_the_agent_may_write_there(server, monkeypatch):
+    def refuse(*_):
+        raise OSError(errno.EROFS, "Read-only file system")
+
+    task = await server.run(server.make_writer())
+    monkeypatch.setattr(stamps, "mark_outdated", refuse)
+    await asyncio.to_thread(server.copy_root, "-aHAX")
+    await server.host.found("data", lambda it: "site.yml" in it.error)
+    server.bench.change(gone=(task.id,))
+    await server.waits(server.make_writer(), "site.yml")
+    await until(lambda: not is_writer(server.pids[0]))
+    await server.bench.stop()
+    await server.host.restart()
+    monkeypatch.undo()
+    server.host.order(own=[server.own])
+    await server.host.found("data", lambda it: "former data root" in it.doubt)

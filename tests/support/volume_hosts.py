@@ -60,6 +60,7 @@ class VolumeHost:
         self._server = await asyncio.start_server(self._streams.handle, self.address, port or self.port)
         self.port = self._server.sockets[0].getsockname()[1]
         self.local_volumes = LocalVolumes(self._client, lambda: self.certificate, self.port, self._publish, self._fetch)
+        self.local_volumes.state_folder = self.engine.folder
 
     async def stop(self, *, leave=True):
         self._server.close()

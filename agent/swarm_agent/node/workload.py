@@ -84,6 +84,7 @@ class Workload:
             news.publish,
             lambda needed: self.worker.fetch(needed),
             lambda: list_copies(settings.state_dir),
+            settings.state_dir,
         )
         self.backups = HostBackups(engine, self.volumes, news.publish, certificate, settings.gossip_port, save_state)
         guests = {

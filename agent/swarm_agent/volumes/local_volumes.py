@@ -48,6 +48,7 @@ from .moves import FetchImage, PassRequest, PassVerdict
 from .ownership import Holding, Ownership, Step, holdings, sealed_text
 from .programs import FolderUsage
 from .sizes import Sizes, Subject
+from .stamps import UnmarkedCopies
 from .store import VolumeStore, is_empty
 
 log = logging.getLogger(__name__)
@@ -68,6 +69,7 @@ class LocalVolumes:
     publish: Callable[[VolumeReport], None]
     fetch: FetchImage
     list_copies: Callable[[], set[str]] = set  # the volumes that replace an original (originals.py); blocking
+    state_folder: Path | None = None
 
     def __post_init__(self) -> None:
         self._engine = EngineVolumes(self.engine)
@@ -136,7 +138,8 @@ class LocalVolumes:
 
     async def _owner(self) -> Ownership:
         if self._ownership is None:
-            self._ownership = Ownership(self._engine, VolumeStore(await self._engine.data_root()), self._holder)
+            store = VolumeStore(await self._engine.data_root())
+            self._ownership = Ownership(self._engine, store, self._holder, UnmarkedCopies(self.state_folder))
         return self._ownership
 
     async def _find_store(self) -> VolumeStore:
@@ -271,6 +274,7 @@ class LocalVolumes:
                 await locks.enter_async_context(self.lock(name))
                 if order := next((it for it in self._orders.own if it.name == name), None):
                     await ownership.own(order)  # it may have arrived together with the task
+                    await ownership.compare_mounts(order)
                 held = await ownership.look(name)
                 if name in claims:
                     if held.doubt(claims[name].stamp) or not held.stamps.is_noted:

@@ -118,6 +118,7 @@ class Ownership:
     engine: EngineVolumes
     store: VolumeStore
     holder: HolderContainer
+    unmarked: stamps.UnmarkedCopies
     compared: set[str] = field(default_factory=set)  # with the kernel's mounts, since the engine started
 
     async def look(self, name: str) -> Holding:
@@ -144,7 +145,7 @@ class Ownership:
             if not marker or marker.state is not MarkerState.OPEN or held[own.name].mismatch(own.id, own.generation):
                 yield own.name, partial(self.own, own)
             if own.name not in self.compared and held[own.name].is_current:
-                yield own.name, partial(self._compare_mounts, own)
+                yield own.name, partial(self.compare_mounts, own)
         for move in orders.send:
             if move.phase in (MovePhase.STOP, MovePhase.FINISH):
                 yield move.name, partial(self.seal, move)
@@ -168,12 +169,23 @@ class Ownership:
         await to_thread(self.store.write_marker, order.name, marker)
         log.info("volume %s: generation %d is open on this host", order.name, order.generation)
 
-    async def _compare_mounts(self, order: Own) -> None:
-        """Put the volume in doubt if its task still writes to the folder in the engine's former data root."""
-        held = await self.look(order.name)
-        if held.marker is not None and await self.engine.is_written_elsewhere(order.name):
-            log.error("volume %s: a container writes to another folder, so this copy is outdated", order.name)
-            await to_thread(stamps.mark_outdated, self.store, order.name, held.marker)
+    async def compare_mounts(self, order: Own) -> None:
+        """Put the volume in doubt if its task still writes to the folder in the engine's former data root.
+
+        Raises VolumeBusy while the agent's sandbox keeps it from marking the copy. The task may end meanwhile."""
+        if order.name in self.compared:
+            return
+        held, folder = await self.look(order.name), self.store.data(order.name)
+        is_outdated = await to_thread(self.unmarked.has, folder) or await self.engine.is_written_elsewhere(order.name)
+        if held.marker is not None and is_outdated:
+            await to_thread(self.unmarked.add, folder)
+            try:
+                await to_thread(stamps.mark_outdated, self.store, order.name, held.marker)
+            except OSError as error:
+                fact = f"volume {order.name} lacks what its task wrote in the engine's former data root"
+                raise VolumeBusy(f"{fact}; run site.yml first ({error.strerror})") from None
+            log.error("volume %s: a container has written to another folder, so this copy is outdated", order.name)
+            await to_thread(self.unmarked.remove, folder)
         self.compared.add(order.name)
 
     async def stamp(self, order: Own) -> None:

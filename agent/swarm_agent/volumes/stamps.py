@@ -8,6 +8,8 @@ So a folder that lies below a missing mount, or on a disk that went back to a sn
 from __future__ import annotations
 
 import os
+from hashlib import sha256
+from pathlib import Path
 
 import msgspec
 
@@ -66,6 +68,29 @@ class Stamps(msgspec.Struct, frozen=True):
                 "example after a disk snapshot was restored"
             )
         return ""
+
+
+class UnmarkedCopies:
+    """Remembers outdated folders outside the data root, until `mark_outdated` has succeeded. None remembers nothing."""
+
+    def __init__(self, state_folder: Path | None) -> None:
+        self._state_folder = state_folder
+
+    def _name_files(self, data: Path) -> list[Path]:
+        name = f"swarm-notes-outdated-{sha256(os.fsencode(data)).hexdigest()[:16]}"
+        return [self._state_folder / name] if self._state_folder is not None else []
+
+    def has(self, data: Path) -> bool:
+        return any(file.exists() for file in self._name_files(data))
+
+    def add(self, data: Path) -> None:
+        for file in self._name_files(data):
+            if not file.exists():
+                write_private(file, os.fsencode(data))
+
+    def remove(self, data: Path) -> None:
+        for file in self._name_files(data):
+            file.unlink(missing_ok=True)
 
 
 def read(store: VolumeStore, name: str, marker: Marker) -> Stamps:

@@ -80,6 +80,22 @@ async def test_failures_count_on_a_path_that_has_worked(rig, rules):
     assert findings(rig).excused == 9
 
 
+async def test_failures_count_on_a_path_that_has_worked_for_a_predecessor(rig):
+    await answering(rig)
+    taken = route("shop.test", "blog")
+    (await rig.add_task("blog", "b")).failing.add("/page")
+    await rig.serve(routes=(taken,))
+    probe, old_probe = (TaskProbe(it.target, "shop.test", "/") for it in (taken, SHOP))
+    check = AnswerCheckOrder("trial", "blog", (probe,), ("b",), counts=True, old_probes=(old_probe,), of_site=True)
+    rig.router.answer_checks.order(AnswerCheckOrders(answer_checks=(check,)))
+    await until(lambda: findings(rig).counted)
+    for path in ("/", "/page", "/fail"):
+        for number in range(10):
+            await rig.text("shop.test", f"{path}?n={number}")
+    await until(lambda: findings(rig).new == Tally(30, 20), describe=lambda: str(findings(rig)))
+    assert findings(rig).excused == 9
+
+
 async def test_requests_without_an_answer_are_counted_while_they_wait_and_when_their_clients_leave(rig):
     order(rig, "a")
     await rig.add_task("shop", "b")

@@ -115,11 +115,14 @@ class Router:
         return self._silences
 
     async def read_failing_paths(self):
+        rows = (await self.read_all_paths()).splitlines()
+        return "\n".join(row for row in rows if not row.endswith("http_fail_cnt=0"))
+
+    async def read_all_paths(self):
         return "\n".join(
             f"key={zlib.crc32(path.encode())}:s0:{service_id}: conn_cur=0 "
             f"http_req_cnt={it.requests} http_fail_cnt={it.failed}"
             for (service_id, path), it in self._paths.items()
-            if it.failed
         )
 
 

@@ -119,6 +119,24 @@ async def test_the_visitors_of_an_unchanged_proxy_are_judged(site, status):
     assert result.state == "failed" and result.evidence.startswith("shop_web: ")
 
 
+@pytest.mark.parametrize(("broken", "state"), [((), "passed"), (("/a",), "failed")])
+@with_site
+async def test_a_successor_is_compared_with_the_service_that_had_its_routes(site, broken, state):
+    """A crawler asks for more paths that have never worked than a check excuses as new."""
+    crawled = ("/x", "/y", "/z")
+    site.versions["v1"] = lambda path: 500 if path in crawled else 200
+    site.versions["v2"] = lambda path: 500 if path in (*crawled, *broken) else 200
+    await site.create()
+    site.invite(10, ["/", "/a"])
+    site.invite(3, crawled)
+    await asyncio.sleep(60)
+    await site.begin()
+    successor = await site.add_successor("next", "v2")
+    await site.w.until(lambda: site.table.routes[0].service_id == successor)
+    result = await site.poll()
+    assert result.state == state and "shop_next: " in result.evidence
+
+
 @pytest.mark.parametrize(
     "change",
     [

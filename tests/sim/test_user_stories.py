@@ -92,6 +92,11 @@ def test_a_first_release_fails_in_words_while_a_job_still_waits_for_its_turn():
     assert release.code == 1
 
 
-@pytest.mark.xfail(strict=True, reason="the visitors of a renamed routed service are not watched")
 def test_a_renamed_routed_service_that_breaks_a_page_fails_the_release():
-    check(Project(healthcheck=True, visitors=True), Deploy(), Deploy(flaw=Flaw.PAGE, renames="web"))
+    _, release = check(Project(healthcheck=True, visitors=True), Deploy(), Deploy(flaw=Flaw.PAGE, renames="web"))
+    assert release.code == 1 and "GET /order answered 500" in release.error
+
+
+def test_the_visitors_of_a_renamed_routed_service_are_its_evidence():
+    _, release = check(Project(healthcheck=True, visitors=True), Deploy(), Deploy(renames="web"))
+    assert release.code == 0 and "requests, none failed" in release.text and "check that" not in release.text

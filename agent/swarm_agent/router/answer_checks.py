@@ -33,7 +33,7 @@ from swarm_agent.system.background import end, spawn
 
 from .plan import Server, Standby
 from .probes import ProbeAnswer, browse
-from .tallies import AnswerCounts, RecentPast, parse_paths
+from .tallies import AnswerCounts, RecentPast, parse_paths, parse_shared_paths
 
 PERIOD = 0.5  # seconds between two counts, and at first between two probes of a failing task
 WATCH_PERIOD = 1.0  # seconds between two probes of a task that answers
@@ -45,13 +45,16 @@ HANDOVER = 2.5  # seconds for which a site's answers may still come from a backe
 
 
 class ProxyCounters(Protocol):
-    """The part of the router that checks use. Both methods raise OSError."""
+    """The part of the router that checks use. The methods raise OSError."""
 
     async def read_counters(self) -> Mapping[str, Silence]:
         """Pass the requests since the last reading to `AnswerChecks.count`. Return the unanswered ones, by task."""
 
     async def read_failing_paths(self) -> str:
         """Return HAProxy's table of the paths that have had failures."""
+
+    async def read_all_paths(self) -> str:
+        """Return the whole table, which may be large."""
 
 
 def _sum_silences(silences: Mapping[str, Silence], task_ids: Sequence[str]) -> Silence:
@@ -295,6 +298,8 @@ class _CheckRun:
         return any(reply is None or reply.is_starting for reply in replies)
 
     async def _read_paths(self) -> dict[str, Tally]:
+        if predecessors := self.order.predecessors:  # only they can show that a path has worked
+            return parse_shared_paths(await self._counters.read_all_paths(), [self.order.service_id, *predecessors])
         return parse_paths(await self._counters.read_failing_paths(), self.order.service_id)
 
 

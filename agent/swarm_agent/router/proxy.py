@@ -174,6 +174,10 @@ class Proxy:
         """Return the counters of the paths that have had failures. Raises OSError."""
         return await self._runtime.ask(f"show table {config.PATH_TABLE} data.http_fail_cnt gt 0")
 
+    async def read_all_paths(self) -> str:
+        """Return the counters of all paths. Raises OSError."""
+        return await self._runtime.ask(f"show table {config.PATH_TABLE}")
+
     async def _count(self, process: Process) -> None:
         if process.frame:
             backends = await self._runtime.ask("show stat -1 2 -1")

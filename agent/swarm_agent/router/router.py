@@ -162,6 +162,11 @@ class Router:
         async with self._busy:
             return await self._proxy.read_failing_paths()
 
+    async def read_all_paths(self) -> str:
+        """Return the counters of all paths. Raises OSError if HAProxy does not answer."""
+        async with self._busy:
+            return await self._proxy.read_all_paths()
+
     # --- start, stop and input ---------------------------------------------------------------------------------------
 
     async def start(self) -> None:

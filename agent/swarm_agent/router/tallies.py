@@ -32,6 +32,16 @@ def parse_paths(table: str, service_id: str) -> dict[str, Tally]:
     return paths
 
 
+def parse_shared_paths(table: str, service_ids: Iterable[str]) -> dict[str, Tally]:
+    """Return the paths with failures, as if these services were one. `table` must also have the other paths."""
+    paths: dict[str, Tally] = {}
+    for service_id in service_ids:
+        for key, tally in parse_paths(table, service_id).items():
+            checksum, _, _backend = key.partition(":")
+            paths[checksum] = paths.get(checksum, Tally()) + tally
+    return {checksum: tally for checksum, tally in paths.items() if tally.failed}
+
+
 def _measure_broken_share(before: Tally, paths: Mapping[str, Tally]) -> float:
     """Return the share of the past requests that failed on paths which hardly ever worked."""
     failed = sum(tally.failed for tally in paths.values())

@@ -223,12 +223,17 @@ class _SiteLook:
             yield from verdicts.judge_probes(findings, order.probes, order.old_probes, ANY_TASK, start_seconds, unheard)
 
     def _judge_visitors(self, watched: float) -> Iterator[Judgement]:
-        """A service with new tasks has its own check, which judges its visitors."""
+        """An updated service has its own check, which judges its visitors. A created one has no old tasks, so it is
+        compared here with the services that had its routes."""
         recorded = (self._entry.baseline or Baseline()).visitors
         services = {service.id: service for service in history.services_of(self._view, self._entry.stack)}
         for order in self._orders:
             service, usual = services[order.service_id], recorded.get(order.service_id)
-            if usual is None or history.find_own_check(service, self._entry):
+            if usual is None:
+                if not (inherited := [recorded[id_] for id_ in order.predecessors if id_ in recorded]):
+                    continue
+                usual = verdicts.merge_findings(inherited)
+            elif history.find_own_check(service, self._entry):
                 continue
             findings = self._merge_findings(order)
             findings = replace(findings, before=usual.before, old=usual.old, old_silence=usual.old_silence)

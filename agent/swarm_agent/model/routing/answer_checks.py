@@ -161,6 +161,11 @@ class AnswerCheckOrder(Object, frozen=True):
     # From level 8 on:
     fails_at_400: bool = False  # that status fails a probe, whatever an old version has answered
 
+    @property
+    def predecessors(self) -> list[str]:
+        """The ids of the other services that had these routes before, as when a service is renamed."""
+        return sorted({old.listener.service_id for old in self.old_probes if old is not None} - {self.service_id})
+
 
 class AnswerFindings(Object, frozen=True):
     """What routers have seen in one check."""

@@ -1,5 +1,6 @@
 """Sequences that once broke an invariant of users/rules.py, as the search has shrunk them."""
 
+import re
 from dataclasses import replace
 
 import pytest
@@ -40,7 +41,9 @@ def test_a_rollback_that_takes_the_site_down_is_undone():
 
 def test_a_stuck_migration_is_named_and_outlasts_the_next_release_until_the_user_ends_it():
     steps = Deploy(), Deploy(flaw=Flaw.LOCK), Deploy(), FollowAdvice(), Deploy()
-    assert [it.code for it in check(Project(migration=True), *steps)] == [0, 1, 1, 0, 0]
+    results = check(Project(migration=True), *steps)
+    assert [it.code for it in results] == [0, 1, 1, 0, 0]
+    assert "restart the database" in results[1].error  # PostgreSQL goes on with the query of a client that is gone
 
 
 @pytest.mark.parametrize("flaw", [Flaw.PORT, Flaw.OLD_NAME])
@@ -48,6 +51,13 @@ def test_a_backend_that_the_proxy_cannot_reach_goes_back_in_seconds(flaw):
     _, release = check(SHOP, Deploy(), Deploy(flaw=flaw))
     assert release.code == 1 and "the site answers as before" in release.error
     assert "new schema" not in release.text and "volume restore" not in release.text
+
+
+def test_a_proxy_gets_new_tasks_as_soon_as_its_pruned_backend_is_back():
+    _, release, repair = check(SHOP, Deploy(), Deploy(flaw=Flaw.OLD_NAME), Deploy())
+    way_back = release.text.partition("Rolling back")[2]
+    assert re.search(r"front +live", way_back).start() < re.search(r"worker +ready", way_back).start()
+    assert "find the new address: front" in release.error and repair.code == 0
 
 
 def test_a_slow_backend_without_a_health_check_gets_its_time_also_in_a_return():

@@ -18,7 +18,7 @@ from .changes import Change, Plan, Remove
 from .deployed import read_deployed
 from .desired import Options
 from .progress import FAILED, READY, WORKING, Status
-from .returning import plan_proxy_restart, prepare_forward
+from .returning import describe_proxy_restart, plan_proxy_restart, prepare_forward
 from .rollout.applying import Applier
 from .rollout.rolling import Rollout, RolloutError, Show
 from .rollout.site import SiteCheck
@@ -117,7 +117,7 @@ class Retreat:
                     Rollout(self.access.client, state, plan, self.applier, self.options, version="restarted").run(
                         self.show
                     )
-                    move.lines.append(f"restarted, so that they find the new address: {', '.join(plan.services)}")
+                    move.lines.append(describe_proxy_restart(plan.services))
             move.site = status if status.state == READY else self.site.await_recovery()
         except ClientError as error:
             move.lines.append(f"cannot confirm that the site works again: {error}")

@@ -9,22 +9,23 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+import copy
+from collections.abc import Collection, Iterable
 from dataclasses import dataclass, replace
 
 from ..api.answers import Json
 from ..api.client import Client
 from ..api.errors import ClientError
 from ..api.reading import Access
-from ..resources import history
+from ..resources import history, patch
 from ..resources.patch import labels_of, read
 from ..resources.routes import HOST_LABEL
-from ..resources.service import IMAGE
+from ..resources.service import IMAGE, force
 from ..resources.stack_successors import is_in_the_way
 from ..resources.stack_variables import read_variables
 from ..rules.findings import Consent
 from . import progress
-from .changes import Plan, Remove, describe_migrations
+from .changes import DeclareService, Plan, Remove, describe_migrations
 from .checking import find_contested_names
 from .checks.variables import review_rollback
 from .data import folder_reading, merges, writes
@@ -108,6 +109,9 @@ class FailedRelease:
         ]
         unchanged = [short for short in same if short not in returned and state.find_service(short)]
         report = _describe_return(state, plan, unchanged, reasons)
+        if renewed := _renew_proxies(state, plan):
+            plan.changes = [renewed.get(it.short, it) if isinstance(it, DeclareService) else it for it in plan.changes]
+            report.append(describe_proxy_restart(renewed))
         leftovers = [name for name in _list_other_images(former, kept) if name not in reasons]
         if leftovers:
             report.append(f"still on another image than deployment {good.number}: {', '.join(leftovers)}")
@@ -197,14 +201,34 @@ def prepare_forward(
 def plan_proxy_restart(state: State, applied: Plan) -> Plan:
     """Plan new tasks for the routed services that the return has not created, unless they would lose written files."""
     created = {change.name for change in applied.services.values() if change.current is None}
-    names = [
-        name
-        for name, service in state.services.items()
-        if HOST_LABEL in labels_of(service)
-        and name not in created
-        and state.written.keys().isdisjoint(task["ID"] for task in state.list_tasks(service))
-    ]
+    names = [name for name, service in state.services.items() if name not in created and _may_restart(state, service)]
     return plan_restart(state, names) if names else Plan()
+
+
+def describe_proxy_restart(names: Iterable[str]) -> str:
+    """Return the report's line for the routed services that have got new tasks."""
+    return f"restarted, so that they find the new address: {', '.join(names)}"
+
+
+def _renew_proxies(state: State, plan: Plan) -> dict[str, DeclareService]:
+    """Return changes with new tasks for the routed services that wait for a created one, and would keep their tasks.
+
+    Their backend is missing, so the site cannot wait for the end of the return to show that they need a restart."""
+    created = {short for short, change in plan.services.items() if change.current is None}
+    renewed = {}
+    for short, change in plan.services.items():
+        if change.current is None or created.isdisjoint(plan.needs[short]) or not _may_restart(state, change.current):
+            continue
+        if change.spec["TaskTemplate"] == change.current["Spec"]["TaskTemplate"]:
+            force(forced := patch.Plan(copy.deepcopy(change.spec)))
+            renewed[short] = replace(change, spec=forced.wanted)
+    return renewed
+
+
+def _may_restart(state: State, service: Json) -> bool:
+    """Return whether a service is routed, and has no written files to lose."""
+    task_ids = (task["ID"] for task in state.list_tasks(service))
+    return HOST_LABEL in labels_of(service) and state.written.keys().isdisjoint(task_ids)
 
 
 def _list_other_images(former: dict[str, Json], kept: dict[str, Json]) -> list[str]:

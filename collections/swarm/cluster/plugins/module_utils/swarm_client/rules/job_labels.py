@@ -19,5 +19,5 @@ def describe_left_job(command: str) -> str:
     """Explain what to do about a job that has outlived its deployment. `command` ends it."""
     return (
         f"a migration may hold locks, and is never stopped unasked. Wait for it, or end it with {command}. "
-        "Its database may still finish the last query"
+        "Its last query may keep running; if the locks stay, restart the database"
     )

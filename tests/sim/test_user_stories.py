@@ -5,6 +5,7 @@ from dataclasses import replace
 
 import pytest
 
+from tests.sim.users import programs
 from tests.sim.users.project import Flaw, Project
 from tests.sim.users.search import check
 from tests.sim.users.steps import DeclareService, Deploy, FollowAdvice, Repeat, RollBack, RollBackService
@@ -44,6 +45,12 @@ def test_a_stuck_migration_is_named_and_outlasts_the_next_release_until_the_user
     results = check(Project(migration=True), *steps)
     assert [it.code for it in results] == [0, 1, 1, 0, 0]
     assert "restart the database" in results[1].error  # PostgreSQL goes on with the query of a client that is gone
+
+
+def test_a_lock_that_outlives_its_job_is_reported_and_does_not_excuse_the_next_release(monkeypatch):
+    monkeypatch.setattr(programs, "LOCK_OUTLIVES_JOB", 15)
+    *_, ending, release = check(SHOP, Deploy(), Deploy(flaw=Flaw.LOCK), FollowAdvice(), Deploy(flaw=Flaw.PAGE))
+    assert "down" in ending.line and release.code == 1
 
 
 @pytest.mark.parametrize("flaw", [Flaw.PORT, Flaw.OLD_NAME])

@@ -72,13 +72,18 @@ def services_of(view: Reader, stack: str) -> list[Service]:
     ]
 
 
+def list_releases(view: Reader, stack: str) -> list[Deployment]:
+    """Return the entries without the removals, oldest first. The removal of a stuck job does not repair a site."""
+    return [entry for entry in of_stack(view, stack) if entry.result is not DeploymentResult.REMOVED]
+
+
 def list_unsettled(view: Reader, stack: str) -> list[Deployment]:
     """Return the entries since the stack has last been at rest on a version that works, newest first."""
 
     def is_unsettled(entry: Deployment) -> bool:
         return entry.result in UNFINISHED and (not entry.whole or entry.aftermath is Aftermath.DOWN)
 
-    return list(itertools.takewhile(is_unsettled, reversed(of_stack(view, stack))))
+    return list(itertools.takewhile(is_unsettled, reversed(list_releases(view, stack))))
 
 
 def find_starter(view: Reader, job: Service) -> Deployment | None:

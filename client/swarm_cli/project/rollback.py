@@ -167,10 +167,7 @@ def _end_failure(
         return [str(move.error)]
     retreat.finish(move)
     if is_repair:
-        recorder.is_whole = True
-        recorder.aftermath = (
-            history.DOWN if move.site_fails and not describe_running_jobs(retreat.access.client, state.stack) else ""
-        )
+        recorder.is_whole, recorder.aftermath = True, history.DOWN if move.site_fails else ""
         return ["the services are rolled back", *move.lines]
     good = history.find_last_success(state.history)
     advice = [f"`swarm rollback -p {state.stack} {good.number}` goes forward again."] if good.kept else []

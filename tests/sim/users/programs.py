@@ -13,6 +13,7 @@ from tests.sim.answer_check_world import ABANDONED, now
 from .project import Flaw, Version
 
 SLOW_START, WORKER_LIFE, MIGRATION_TIME, WRONG_PORT_TIME = 22, 3, 3, 10  # seconds
+LOCK_OUTLIVES_JOB = 0  # seconds for which the database goes on with the query; a story may raise it
 
 
 @dataclass
@@ -52,6 +53,7 @@ class Programs:
         self._world = world
         self.processes: dict[str, Process] = {}
         self.schemas = Counter()
+        self._locked_until = {}  # by stack
 
     def start(self, task):
         process = self.processes[task.id] = Process(task, now())
@@ -102,7 +104,10 @@ class Programs:
         if self._world.project.database and not any(it.is_up for it in self.select(stack, "db")):
             return 500
         if any(Flaw.LOCK in it.version.flaws for it in self.select(stack, "migrate")):
+            self._locked_until[stack] = now() + LOCK_OUTLIVES_JOB
             return ABANDONED
+        if now() < self._locked_until.get(stack, 0):  # all connections are in use
+            return 500
         is_broken = Flaw.ERRORS in version.flaws or (Flaw.PAGE in version.flaws and path == "/order")
         return 500 if is_broken or version.schema < self.schemas[stack] else 200
 

@@ -67,7 +67,7 @@ def _is_disturbed(view: Reader, stack: str) -> bool:
 
 
 def _is_unfinished(view: Reader, stack: str) -> bool:
-    return any(entry.result in history.UNFINISHED for entry in history.of_stack(view, stack)[-1:])
+    return any(entry.result in history.UNFINISHED for entry in history.list_releases(view, stack)[-1:])
 
 
 def _describe_check(view: Reader, service: Service, tasks: list[Task]) -> AnswerCheckOrder:

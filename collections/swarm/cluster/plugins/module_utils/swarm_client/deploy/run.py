@@ -240,7 +240,7 @@ class Deployment:
             undone = [f"on the failed release's version: {names}"] if names else []
             return [error.cause, f"the rollback of the release has failed too: {move.cause}", *undone, REPAIR]
         retreat.finish(move)
-        recorder.is_whole, recorder.aftermath = True, history.DOWN if move.site_fails and not jobs else ""
+        recorder.is_whole, recorder.aftermath = True, history.DOWN if move.site_fails else ""
         self.outcome.warnings += [str(it) for it in back.plan.findings if it.kind is not NOT_APPLIED]
         for short, status in self.outcome.statuses.items():
             if short in back.returned and status.state != FAILED:

@@ -222,7 +222,7 @@ async def test_a_rollback_shows_the_errors_of_the_other_spec(swarm, module):
     await module("swarm_service", **WEB, user="wrong")
     await add_task(swarm, TaskState.FAILED)
     await module("swarm_service", **WEB, user="right")
-    status = UpdateStatus("rollback_completed")
+    status = UpdateStatus("rollback_paused")
     await swarm.store.update(lambda tx: tx.update(replace(tx.by_name(Service, "web"), update_status=status)))
     assert "crashed" in (await module("swarm_service", name="web"))["msg"]
 

@@ -15,7 +15,10 @@ from msgspec.structs import replace
 from swarm_agent.manager.orchestrator.loop import Orchestrator
 from swarm_agent.manager.orchestrator.tasks import new_task
 from swarm_agent.model.objects import Secret, Service, Task, TaskState, TaskStatus, UpdateStatus
+from swarm_client.api.errors import ClientError
 from swarm_client.resources.patch import differences
+from swarm_client.resources.registry_logins import LoginOptions
+from swarm_client.resources.service import Services
 from swarm_client.resources.service_table import OPTIONS
 from swarm_client.resources.stack import NAMESPACE
 from tests.unit.api.kit import NODE_ID
@@ -222,9 +225,11 @@ async def test_a_rollback_shows_the_errors_of_the_other_spec(swarm, module):
     await module("swarm_service", **WEB, user="wrong")
     await add_task(swarm, TaskState.FAILED)
     await module("swarm_service", **WEB, user="right")
-    status = UpdateStatus("rollback_paused")
+    status = UpdateStatus("rollback_completed")
     await swarm.store.update(lambda tx: tx.update(replace(tx.by_name(Service, "web"), update_status=status)))
-    assert "crashed" in (await module("swarm_service", name="web"))["msg"]
+    services = Services(Client(str(swarm.path)), False, LoginOptions(), [])
+    with pytest.raises(ClientError, match="crashed"):  # as for the update that was rolled back
+        await asyncio.to_thread(services.wait, "web", True, 5)
 
 
 async def test_a_task_that_reaches_nothing_says_so(swarm, module):

@@ -50,9 +50,11 @@ def _apply_limit(client: Client, path: str, size: str) -> Json:
     try:
         return dict(client.post(path, {"Memory": size}))
     except ApiError as error:
-        if not lacks_call(client, error, V0_7, on_any_host=True):
+        if lacks_call(client, error, V0_7, on_any_host=True):
+            return {"Problem": "its agent or the manager's is older than 0.7"}
+        if not error.is_absence:
             raise
-        return {"Problem": "its agent or the manager's is older than 0.7"}
+        return {"Problem": error.reason}
 
 
 def _describe_missing_limit(node: Json, answer: Json) -> str:

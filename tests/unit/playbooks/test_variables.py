@@ -120,7 +120,7 @@ def test_every_option_of_the_module_is_a_cluster_setting_or_an_action() -> None:
     options = yaml.safe_load(source.split('DOCUMENTATION = r"""')[1].split('"""')[0])["options"]
     fragment = (ROOT / "collections/swarm/cluster/plugins/doc_fragments/connection.py").read_text()
     options |= yaml.safe_load(fragment.split('CLUSTER_ID = r"""')[1].split('"""')[0])["options"]
-    actions = {"state", "force", "join_token", "remote_addrs", "reconnect", "rotate_root"}
+    actions = {"state", "force", "join_token", "remote_addrs", "reconnect", "rotate_root", "published_ports", "allow"}
     variable = TABLE["swarm_cluster_settings"]
     assert set(options) - actions == {*variable["allowed_keys"], *variable["keys_elsewhere"]}
 

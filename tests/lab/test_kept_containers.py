@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from ansible_collections.swarm.cluster.plugins.module_utils.engineconfig import list_reload_losses
 from ansible_collections.swarm.cluster.plugins.modules import swarm_engine
 
 from tests.support.private_engine import IMAGE, PrivateEngine, missing
@@ -42,6 +43,9 @@ def verbs(engine: PrivateEngine, monkeypatch: pytest.MonkeyPatch) -> list[str]:
         def state(self) -> dict[str, bool]:
             return {"exists": True, "active": True, "enabled": True}
 
+        def show(self, _option: str) -> str:
+            return ""
+
         def do(self, verb: str) -> None:
             told.append(verb)
             if verb == "reload":
@@ -64,6 +68,8 @@ def test_containers_keep_running(
 ) -> None:
     container = engine.docker("run", "--detach", IMAGE)
     process = engine.docker("inspect", "--format", "{{.State.Pid}}", container)
+    if list_reload_losses({"ServerVersion": engine.docker("version", "--format", "{{.Server.Version}}")}):
+        expected = ["reload", "restart"]
     told = run_module("swarm_engine", {"config": str(engine.folder / "daemon.json"), "options": options}, check=False)
     assert told["changed"] and verbs == expected, told
     assert engine.docker("inspect", "--format", "{{.State.Running}} {{.State.Pid}}", container) == f"true {process}"

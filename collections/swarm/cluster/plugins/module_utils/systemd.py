@@ -24,6 +24,10 @@ class Unit:
             "enabled": values.get("UnitFileState") in ("enabled", "alias", "static", "indirect"),
         }
 
+    def show(self, option: str) -> str:
+        """Return what `systemctl show` prints with this option."""
+        return self.module.run_command(["systemctl", "show", self.name, option])[1]
+
     def do(self, verb, *options):
         """systemctl VERB OPTIONS UNIT; on failure the module fails with the unit's last log lines."""
         code, output, errors = self.module.run_command(["systemctl", verb, *options, self.name])

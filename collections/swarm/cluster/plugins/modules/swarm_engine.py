@@ -296,11 +296,10 @@ def choose_options(module, record, before):
     return after
 
 
-def find_switches(module: SwarmModule, info: dict, before: dict, after: dict) -> tuple[list[str], bool]:
+def find_switches(unit: Unit, version: str, info: dict, before: dict, after: dict) -> tuple[list[str], bool]:
     """Return how the engine's next start changes its storage, and whether this run's options cause any of that."""
-    _code, shown, _errors = module.run_command(["systemctl", "show", module.params["service"], engine_flags.PROPERTIES])
-    flags, next_flags = engine_flags.read_flags(shown)
-    switches = engine_storage.list_switches(info, before | flags, after | next_flags, module.params["version"] or "")
+    flags, next_flags = engine_flags.read_flags(unit.show(engine_flags.PROPERTIES))
+    switches = engine_storage.list_switches(info, before | flags, after | next_flags, version)
     pending = engine_storage.list_switches(info, before | flags, before | next_flags)
     return switches, bool(switches) and switches != pending
 
@@ -434,7 +433,9 @@ def main():
     verb = engineconfig.needed_action(unloaded, after) if state["active"] else "start"
     if verb != "start" and asked["version"] and not brought and runs_another(module):
         verb = "restart"
-    switches, are_asked = find_switches(module, info, before, after) if info and not spares_swarm else ([], False)
+    switches, are_asked = [], False
+    if info and not spares_swarm:
+        switches, are_asked = find_switches(unit, asked["version"] or "", info, before, after)
     if are_asked:
         verb = "restart"  # after a reload, the change would strike at some later restart
     may_restart = brought and not spares_swarm

@@ -244,7 +244,7 @@ def test_the_privileged_label_is_passed_to_the_engine(first, lab):
 def test_a_missing_runtime_or_gpu_is_reported_with_the_engines_error(first, label, word):
     create(first, "needy", "--detach", "--label", f"swarm.task.{label}", "--restart-condition", "none")
     error = eventually(lambda: next((it["error"] for it in tasks(first, "needy") if it["error"]), ""))
-    assert word in error
+    assert word in error.lower()
     assert word in first.exec(CTL, "explain", "needy.1").out
 
 

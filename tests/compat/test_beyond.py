@@ -245,7 +245,7 @@ def test_a_missing_runtime_or_gpu_is_reported_with_the_engines_error(first, labe
     create(first, "needy", "--detach", "--label", f"swarm.task.{label}", "--restart-condition", "none")
     error = eventually(lambda: next((it["error"] for it in tasks(first, "needy") if it["error"]), ""))
     assert word in error.lower()
-    assert word in first.exec(CTL, "explain", "needy.1").out
+    assert word in first.exec(CTL, "explain", "needy.1").out.lower()
 
 
 # --- a job that ran during the other tests ---------------------------------------------------------------------------

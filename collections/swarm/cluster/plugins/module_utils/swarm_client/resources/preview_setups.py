@@ -35,7 +35,8 @@ def change_setup(client: Client, project: str, given: Json, dry_run: bool = Fals
     caller.require_administrator(client, "`swarm preview set`")
     setup = find_setup(client, project)
     if setup is None and "Domain" not in given:
-        raise ClientError(f"previews are not set up for {project}", remedy="give them a domain with --domain")
+        remedy = "give them a domain with --domain (domain in Python)"
+        raise ClientError(f"previews are not set up for {project}", remedy=remedy)
     before = setup["Settings"] if setup else {}
     wanted = build_settings(DEFAULTS) | before | given
     if wanted.get("Isolated"):  # an older agent would ignore the setting

@@ -12,6 +12,7 @@ from ..resources.inputs import is_env_name
 from ..resources.previews import PreviewTarget, warn_of_queues
 from ..rules import preview_risks as risks
 from ..rules.address_ranges import decode_text
+from ..rules.programs import name_program
 from .builds import Build
 from .content import Content
 from .folder_ranges import LARGEST_FILE, read_settings_files
@@ -131,9 +132,7 @@ def _warn_of_wordpress(services: Mapping[str, Node], texts: Iterable[tuple[str, 
     if any("WP_HOME" in place or "WP_HOME" in text for place, text in texts):
         return
     for name, service in services.items():
-        if risks.name_program(service.get("image", "")) == "wordpress" or service["environment"].has(
-            "WORDPRESS_DB_HOST"
-        ):
+        if name_program(service.get("image", "")) == "wordpress" or service["environment"].has("WORDPRESS_DB_HOST"):
             yield (
                 f"WordPress keeps the seed's address in its database, so {name} sends its visitors there. Define "
                 "WP_HOME and WP_SITEURL as ${SWARM_PREVIEW_URL}, for example in WORDPRESS_CONFIG_EXTRA."
@@ -144,7 +143,7 @@ def _warn_of_memory(services: Mapping[str, Node], target: PreviewTarget) -> Iter
     """A lower limit in the files is the project's own choice."""
     for name, service in services.items():
         is_capped = service["deploy"]["resources"]["limits"].get("memory") == target["memory"] < _MYSQL_MEMORY
-        if is_capped and risks.name_program(service.get("image", "")) in ("mysql", "mysql-server", "percona-server"):
+        if is_capped and name_program(service.get("image", "")) in ("mysql", "mysql-server", "percona-server"):
             yield (
                 f"MySQL commonly needs more than the {target['memory'] >> 20}M that previews get, so {name} may be "
                 f"killed. An administrator can run `swarm preview set {target['project']} --memory 1G`."

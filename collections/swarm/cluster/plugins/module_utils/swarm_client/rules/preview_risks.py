@@ -6,6 +6,7 @@ import re
 from collections.abc import Collection
 
 from .preview_names import is_within
+from .programs import name_program
 
 _QUEUES = re.compile(
     r"redis(-stack(-server)?)?|valkey|keydb|dragonfly|rabbitmq|lavinmq|nats|(cp-)?kafka|redpanda|pulsar|nsq"
@@ -19,11 +20,6 @@ _SIGNING_KEY = re.compile(
 _MAIL_SERVER = re.compile(r"\w*(SMTP|MAIL)\w*_(HOST|HOSTNAME|SERVER|ADDRESS|URL|DSN)|RELAY_?HOST", re.IGNORECASE)
 _NAME = re.compile(r"(?<![\w.@-])(?<![^/]/)\.?([\w-]+(?:\.[\w-]+)+)(?![\w@-])")
 """A name with dots that is neither a part of a mail address nor a folder in a path."""
-
-
-def name_program(image: str) -> str:
-    """Return an image's name without its registry, owner, tag and digest."""
-    return image.partition("@")[0].rpartition("/")[2].partition(":")[0]
 
 
 def is_queue(image: str) -> bool:

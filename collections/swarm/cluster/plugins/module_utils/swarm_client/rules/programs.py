@@ -113,13 +113,18 @@ def parse_label(text: str) -> Program | None:
     return BY_WORD.get(text)
 
 
+def name_program(image: str) -> str:
+    """Return an image's name in lower case, without its registry, owner, tag and digest."""
+    return posixpath.basename(image.partition("@")[0]).partition(":")[0].lower()
+
+
 def recognise_program(labels: Mapping[str, str], images: Iterable[str], targets: Iterable[str] = ()) -> Program | None:
     """Return the program of a service with these labels, images or base images, and targets of writable mounts."""
     if LABEL in labels:
         return BY_WORD.get(labels[LABEL])
     project = labels.get("com.docker.stack.namespace", "").lower()
     for image in (it for it in images if not it.startswith(BUILDS)):
-        name = posixpath.basename(image.partition("@")[0]).partition(":")[0].lower()
+        name = name_program(image)
         name = name if "/" in image else name.removeprefix(f"{project}-")  # a build is named PROJECT-SERVICE
         for word in reversed(re.split(r"[-_.]", name)):  # percona-server-mongodb is MongoDB
             if program := BY_WORD.get(word) or BY_WORD.get(word.rstrip("0123456789")):

@@ -117,3 +117,9 @@ def test_a_renamed_routed_service_that_breaks_a_page_fails_the_release():
 def test_the_visitors_of_a_renamed_routed_service_are_its_evidence():
     _, release = check(Project(healthcheck=True, visitors=True), Deploy(), Deploy(renames="web"))
     assert release.code == 0 and "requests, none failed" in release.text and "check that" not in release.text
+
+
+def test_a_release_with_one_broken_page_is_better_than_an_old_version_with_none_that_works():
+    project = Project(proxy=True, migration=True, visitors=True)
+    _, release = check(project, Deploy(), Deploy(flaw=Flaw.DROP_AND_PAGE))
+    assert "went forward again" in release.error

@@ -123,3 +123,8 @@ def test_a_release_with_one_broken_page_is_better_than_an_old_version_with_none_
     project = Project(proxy=True, migration=True, visitors=True)
     _, release = check(project, Deploy(), Deploy(flaw=Flaw.DROP_AND_PAGE))
     assert "went forward again" in release.error
+
+
+def test_a_slow_old_version_returns_one_replica_after_the_other():
+    _, release = check(BEHIND_PROXY, Deploy(flaw=Flaw.SLOW), Deploy(flaw=Flaw.PORT))
+    assert "the site answers as before" in release.error

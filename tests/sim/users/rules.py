@@ -15,6 +15,7 @@ Each exception says why the product is right there.
 import re
 from dataclasses import dataclass
 
+from .programs import SLOW_START
 from .project import STACK, Flaw
 from .sight import Sight
 from .terminal import Result
@@ -69,6 +70,12 @@ def can_serve(declared, schema):
     web = find_web(declared)
     fatal = {Flaw.CRASH, Flaw.ERRORS, Flaw.PORT, Flaw.OLD_NAME}
     return web is not None and web.version.schema >= schema and fatal.isdisjoint(web.version.flaws)
+
+
+def count_start_seconds(sight):
+    """Return how long a slow web needs to start. An update replaces one replica after the other, also in a return."""
+    slow = [name for name, code in sight.declared.items() if code.program == "web" and Flaw.SLOW in code.version.flaws]
+    return SLOW_START * sum(sight.replicas[name] for name in slow)
 
 
 def list_advice(text):
@@ -142,7 +149,8 @@ class StackRules:
                 self._has_returned = self._was_calm and act.before.has_all_hosts and "/" in after.pages
                 # Without a health check, nothing tells a wrong port from a slow start.
                 if self._project.healthcheck and "/" in act.before.pages:
-                    require(act.outage <= LONGEST_OUTAGE, 7, "a broken release served for long", f"{act.outage:.0f} s")
+                    longest = LONGEST_OUTAGE + count_start_seconds(after)
+                    require(act.outage <= longest, 7, "a broken release served for long", f"{act.outage:.0f} s")
         # A release whose own migration does not complete never starts, so there is nothing to go forward to.
         elif can_serve(wanted, after.schema) and not version.flaws & {Flaw.MIGRATION, Flaw.LOCK}:
             require("/" in after.pages, 3, "going back has taken down a site that the release could serve")

@@ -36,7 +36,7 @@ from .graphs import collect_reachable
 from .kept import as_deployed
 from .plan.staying import INITIALISING, find_newly_guarded, find_staying
 from .rollback import find_newer_jobs, plan_rollback
-from .rollout.rolling import SITE, Rollout
+from .rollout.rolling import Rollout
 from .state import State
 
 _UNRECORDED: Json = {"Blobs": [], "Networks": {}, "Volumes": []}
@@ -130,8 +130,7 @@ class FailedRelease:
     def list_newer_versions(self, failed: Rollout, back: Return) -> list[dict[str, Json]]:
         """Return the specs by name of each version that may work if the old one does not, the newest first."""
         before = {name: service["Spec"] for name, service in self.before.services.items()}
-        is_down = failed.culprit == SITE and failed.site is not None and failed.site.is_down
-        versions = [self._omit_culprit(failed, before)] if failed.has_migrated() and not is_down else []
+        versions = [self._omit_culprit(failed, before)] if failed.has_migrated() and not failed.was_down else []
         if before != {name: service["Spec"] for name, service in back.former.items()}:  # an unfinished release ran
             versions.append(before)
         return versions

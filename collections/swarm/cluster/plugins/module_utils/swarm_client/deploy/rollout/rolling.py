@@ -79,6 +79,7 @@ class Rollout:
         version: str = "new",
     ) -> None:
         self.site, self.culprit, self._version = site, "", version
+        self.was_down = False  # `site.is_down` at the failure; a return checks the site again
         self.foreign: set[str] = set()  # the services that another client has changed
         self._client, self._state, self._plan = client, state, plan
         self._applier, self._options, self._withdraws = applier, options, withdraws
@@ -382,6 +383,7 @@ class Rollout:
             describe_failed_requests(self._client, stack, self._applier.read_start_time()) if is_of_visitors else []
         )
         if short == SITE:
+            self.was_down = self.site is not None and self.site.is_down
             changed = {self._state.to_full_name(it): self._tasks.get(it, []) for it in self._due}
             logs = [*requests, *quote_running_tasks(self._client, changed)]
             return self._quote_logs(f"the site does not work: {cause}", logs)

@@ -1,5 +1,6 @@
 """Draws sequences from seeds, runs them, and shrinks those that break an invariant."""
 
+import gc
 import logging
 import random
 import tempfile
@@ -98,8 +99,13 @@ def run_sequence(sequence):
                 await cluster.end()
             return Run(sequence, user.terminal.results[1:], None)
 
-    with tempfile.TemporaryDirectory() as folder:
-        return virtual_time.run(main(Path(folder)))
+    gc.disable()  # each full collection would walk through all imported modules
+    try:
+        with tempfile.TemporaryDirectory() as folder:
+            return virtual_time.run(main(Path(folder)))
+    finally:
+        gc.collect(0)
+        gc.enable()
 
 
 async def _run_steps(user, steps):

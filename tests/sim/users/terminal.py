@@ -17,10 +17,12 @@ from ansible_collections.swarm.cluster.plugins.action import swarm_stack
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_module import SwarmModule
 from ansible_collections.swarm.cluster.plugins.plugin_utils.checked_action import CheckedAction
 from ansible_collections.swarm.cluster.plugins.plugin_utils.sources import Sources
+from rich.console import Console
 
 from swarm_agent import audit
 from swarm_cli import main
 from swarm_client.api import client
+from swarm_client.resources import blobs
 from swarm_client.transport import manager
 from tests.sim.answer_check_world import now
 from tests.unit.collection.conftest import run_module
@@ -99,6 +101,8 @@ class Terminal:
         patch.setattr(manager, "KeyTunnel", _KeyTunnel)
         patch.setattr(audit, "peer_of", lambda _socket: "root")
         patch.setattr(main, "parser", _build_parser)
+        patch.setattr(Console, "print_json", lambda _console, data: print(json.dumps(data)))  # colours are slow
+        patch.setattr(blobs, "ROUNDS", 1)
         patch.setattr(SwarmModule, "log", lambda *_: None)
         patch.setattr(CheckedAction, "run", lambda *_: {})  # it checks how the options were typed in YAML
 

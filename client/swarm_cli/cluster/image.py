@@ -18,7 +18,6 @@ from typing import Any
 from rich.console import Console
 
 from swarm_agent.model.image.images import SHARING
-from swarm_agent.model.levels import V0_6
 from swarm_cli.table import TextTable
 from swarm_cli.verbs import Commands, add_group, add_json, add_verb
 from swarm_client.api.client import Client
@@ -27,6 +26,7 @@ from swarm_client.api.polling import FOREVER
 from swarm_client.resources import image_copies
 from swarm_client.resources.cluster import set_labels
 from swarm_client.resources.volumes import read_feature_level
+from swarm_client.rules import levels
 from swarm_client.rules.words import format_count, format_size
 
 ID = 12  # characters of an image's id that are shown
@@ -67,7 +67,7 @@ def ls(client: Client, console: Console, image: str, as_json: bool) -> None:
 def copies(client: Client, console: Console, as_json: bool, without: str, wait: int) -> None:
     """List the images that services and kept deployments need and that no registry has. Two hosts keep a spare
     copy of each image outside Docker Engine, where a prune cannot delete it."""
-    if read_feature_level(client) < V0_6:
+    if read_feature_level(client) < levels.IMAGE_COPIES:
         console.print(
             "[]" if as_json else "The cluster keeps no spare copies of images until all its hosts are upgraded."
         )

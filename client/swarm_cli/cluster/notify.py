@@ -11,7 +11,6 @@ from pathlib import Path
 
 from rich.console import Console
 
-from swarm_agent.model.levels import V0_6
 from swarm_agent.model.notification.notify_settings import AFTER, NAME, SECRET, read_addresses
 from swarm_cli.questions import add_yes, ask_on_terminal
 from swarm_cli.table import TextTable
@@ -20,6 +19,7 @@ from swarm_client.api.client import Client
 from swarm_client.api.errors import ClientError
 from swarm_client.resources.cluster import read_labels, set_labels
 from swarm_client.resources.volumes import require_release
+from swarm_client.rules import levels
 
 PATH = "/swarm-agent/v1/notifications"
 _OWN_SECRET = re.compile(r"notify-[0-9a-f]{12}")
@@ -54,7 +54,7 @@ def set_addresses(client: Client, console: Console, file: str, after: str | None
     except ValueError as error:
         raise ClientError(f"{file}: {error}") from None
     labels = {label: text for label, text in ((AFTER, after), (NAME, name)) if text is not None}
-    require_release(client, V0_6, "sending notifications")  # an older leader would store and ignore them
+    require_release(client, levels.NOTIFICATIONS, "sending notifications")  # an older leader would ignore them
     if read_labels(client).get(SECRET):
         ask_on_terminal("Replace all present addresses? They cannot be read back.", yes)
     secret = f"notify-{secrets.token_hex(6)}"

@@ -18,11 +18,12 @@ from swarm_client.deploy.deployed import plan_down
 from swarm_client.deploy.desired import prefix_service
 from swarm_client.operations.maintenance import read_maintenance
 from swarm_client.project.plan_text import format_plan
-from swarm_client.resources import history, logs, survey
+from swarm_client.resources import history, survey
 from swarm_client.resources.origins import Origin, limit_origin
 from swarm_client.resources.stack_variables import list_variables
+from swarm_client.rules import levels
 from swarm_client.rules.grants import LOST_GRANT
-from swarm_client.rules.variable_expiry import EXPIRY_LEVEL, EXPIRY_NOTICE
+from swarm_client.rules.variable_expiry import EXPIRY_NOTICE
 from swarm_client.rules.words import format_count
 
 from .changing import Changing
@@ -67,7 +68,7 @@ def down(session: Session, options: argparse.Namespace, output: Output) -> None:
     if options.forget and state.history:
         entries = format_count(len(state.history), "entry", "entries")
         plan.notes.append(f"The history is deleted: {entries}. No rollback is possible afterwards.")
-    if options.forget and state.level >= logs.LEVEL:
+    if options.forget and state.level >= levels.KEPT_LOGS:
         plan.notes.append("The logs are deleted; a host that is down deletes its logs when it returns.")
     plan.notes += [
         f"Volume {it['Name']} stays on {it['Hostname']}." for it in state.volumes if leaving & set(it["Services"])
@@ -82,7 +83,7 @@ def down(session: Session, options: argparse.Namespace, output: Output) -> None:
         plan.notes.append(f"The preview and its data stay; `swarm preview rm {options.preview}` removes them.")
     elif not named and list_variables(stack.client, stack.name):
         plan.notes.append("The stored variables stay; `swarm env rm --all` deletes them.")
-        if state.level >= EXPIRY_LEVEL:
+        if state.level >= levels.VARIABLE_EXPIRY:
             plan.notes.append(EXPIRY_NOTICE)
     output.heading(f"Taking down {', '.join(map(stack.short, named))} of {stack}" if named else f"Taking down {stack}")
     output.diff(format_plan(plan))
@@ -105,5 +106,5 @@ def down(session: Session, options: argparse.Namespace, output: Output) -> None:
         changing.apply(plan)
     if not only and (leaving or not state.services):  # afterwards, `docker compose down -v` cannot delete the volumes
         survey.await_release(stack.client, stack.name, options.timeout)
-    if options.forget and state.level >= history.LEVEL:
+    if options.forget and state.level >= levels.HISTORY:
         history.delete_history(stack.client, stack.name)

@@ -30,6 +30,7 @@ from swarm_client.resources.stack_variables import (
     read_variables,
 )
 from swarm_client.resources.volumes import read_feature_level
+from swarm_client.rules import levels
 
 from .files import name_elsewhere, project_folder, read_file
 from .known import check_name
@@ -273,7 +274,7 @@ def _store(session: Session, stack: Stack, present: Variables, changes: Changes,
     if options.project_name:
         check_name(session, stack, may_be_absent=True)
     losses = "" if options.dry_run else _describe_losses(present, changes)
-    has_way_back = bool(losses) and read_feature_level(stack.client) >= variable_history.LEVEL
+    has_way_back = bool(losses) and read_feature_level(stack.client) >= levels.VARIABLE_HISTORY
     if losses and not has_asked:
         caution = "" if has_way_back else " The cluster keeps no earlier values until all hosts are upgraded."
         ask_on_terminal(f"This {losses} in {stack}.{caution} Continue?", options.yes)

@@ -7,9 +7,10 @@ from swarm_cli.output import Output
 from swarm_cli.session import Session
 from swarm_client.api.answers import Json
 from swarm_client.deploy.data.backup_plans import ID, list_finished_backups
-from swarm_client.resources.history import LEVEL, read_history
+from swarm_client.resources.history import read_history
 from swarm_client.resources.image_copies import find_lost
 from swarm_client.resources.origins import Entry
+from swarm_client.rules import levels
 
 from .known import check_name
 from .stack import Stack, format_local_time
@@ -25,7 +26,7 @@ def history(session: Session, output: Output, form: str) -> None:
     """List the deployments, oldest first. `swarm rollback` can restore the deployments marked as KEPT."""
     stack = Stack(session)
     stack.require_level("history")
-    entries = read_history(stack.client, stack.name, LEVEL)
+    entries = read_history(stack.client, stack.name, levels.HISTORY)
     if not entries:
         check_name(session, stack)
     lost = find_lost(stack.client, stack.name, (image for entry in entries for image in entry.images))

@@ -8,6 +8,7 @@ from swarm_client.resources import history
 from swarm_client.resources.previews import list_setups
 from swarm_client.resources.stack_variables import list_variables
 from swarm_client.resources.volumes import read_feature_level
+from swarm_client.rules import levels
 from swarm_client.rules.preview_names import name_set
 
 from .stack import Stack
@@ -27,7 +28,7 @@ def check_name(session: Session, stack: Stack, *, may_be_absent: bool = False) -
     if any(name_set(it["Project"]) == stack.name for it in list_setups(client)):
         return
     cause, remedy = f"there is no {stack}", "check the name with `swarm ls`"
-    if may_be_absent or not session.options.project_name or level < history.LEVEL:
+    if may_be_absent or not session.options.project_name or level < levels.HISTORY:
         session.output.warn([f"{cause}; {remedy}"])
     else:
         raise ClientError(cause, remedy=remedy)

@@ -24,9 +24,10 @@ from swarm_cli.session import Session
 from swarm_client.api import caller
 from swarm_client.api.answers import Json
 from swarm_client.api.errors import ClientError
-from swarm_client.resources.logs import CONTEXT_LEVEL, FAILED, LEVEL, SPANS_LEVEL, UNREACHABLE, Search
+from swarm_client.resources.logs import FAILED, UNREACHABLE, Search
 from swarm_client.resources.patch import read
 from swarm_client.resources.volumes import read_feature_level, require_release
+from swarm_client.rules import levels
 from swarm_client.rules.patterns import COLOURS, MOST_CONTEXT, SEPARATOR, ContextWindow, compile_pattern
 from swarm_client.rules.typed_times import CLOCK_SKEW, EXAMPLES, format_timestamp, format_zoned_time, parse_time
 from swarm_client.rules.values import SECOND
@@ -254,9 +255,9 @@ def logs(session: Session, options: argparse.Namespace, output: Output) -> None:
         output.warn([f'--since means {since}, which is in the future; name the day, as in "yesterday 23:00"'])
     stack = Stack(session)
     level = read_feature_level(stack.client)
-    is_kept = level >= LEVEL
+    is_kept = level >= levels.KEPT_LOGS
     if options.around:
-        require_release(stack.client, CONTEXT_LEVEL, "-C", "pipe the whole log into grep -C")
+        require_release(stack.client, levels.LOG_CONTEXT, "-C", "pipe the whole log into grep -C")
     if not is_kept and (options.purge or options.requests):
         flag = "--purge" if options.purge else "--requests"
         raise ClientError(f"{flag} needs release 0.8 on all hosts of {stack.manager}", remedy="run `swarm upgrade`")
@@ -289,7 +290,7 @@ def logs(session: Session, options: argparse.Namespace, output: Output) -> None:
     if errors:
         raise ClientError("\n".join(dict.fromkeys(errors)))
     if options.follow:
-        reader.follow(finds_drops=level >= SPANS_LEVEL)
+        reader.follow(finds_drops=level >= levels.LOG_SPANS)
     elif not count and not reader.logs and (options.index or options.task) and not options.grep:
         subject = f"task {options.task}" if options.task else f"replica {options.index}"
         raise ClientError(f"no {subject} has a log", remedy="see `swarm ps --all`")

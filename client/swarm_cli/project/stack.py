@@ -20,11 +20,10 @@ from swarm_client.resources.history import read_history
 from swarm_client.resources.patch import read
 from swarm_client.resources.previews import find_preview
 from swarm_client.resources.volumes import read_feature_level
+from swarm_client.rules import levels
 from swarm_client.rules.findings import Finding
 
 from .files import find_stack
-
-LEVEL = 4  # with runs and histories
 
 
 class Stack:
@@ -145,7 +144,7 @@ class Stack:
 
     def require_level(self, verb: str) -> None:
         """Refuse a cluster of an older release."""
-        if read_feature_level(self.client) < LEVEL:
+        if read_feature_level(self.client) < levels.HISTORY:
             raise ClientError(f"`swarm {verb}` needs release 0.6 on all hosts of {self.manager}; run `swarm upgrade`")
 
 

@@ -2,7 +2,6 @@
 
 import pytest
 
-from swarm_client.deploy.plan import ipv6
 from swarm_client.rules.ipv6_ports import LABEL
 
 from .test_deploy import command, project, stack
@@ -21,7 +20,7 @@ def label(shop):
 async def older(shop, monkeypatch):
     """A service with a port, as the last release deployed it."""
     with monkeypatch.context() as before:
-        before.setattr(ipv6, "LEVEL", 99)
+        before.setattr("swarm_client.rules.levels.IPV6_PORTS", 99)
         await shop.deploy(1, ports=["81:80"])
     return shop
 

@@ -276,7 +276,7 @@ async def test_a_module_stores_the_login_that_it_is_asked_for(swarm, module, hub
 async def test_agents_that_never_pull_without_the_stored_login_get_it_renewed(shop, hub, monkeypatch):
     shop.write(1, image=PUBLIC)
     await shop("deploy --with-registry-auth")
-    monkeypatch.setattr("swarm_client.deploy.reading.ANONYMOUS_RETRY_LEVEL", 1000)
+    monkeypatch.setattr("swarm_client.rules.levels.ANONYMOUS_RETRY", 1000)
     hub.sign_in("second")
     await shop("deploy")
     assert stored_password(shop) == "second"

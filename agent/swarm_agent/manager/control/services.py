@@ -17,7 +17,7 @@ from swarm_agent.manager.predicates import ACTIVE, PAUSED_STATES, UpdatePhase, m
 from swarm_agent.model import limits
 from swarm_agent.model.errors import BadRequest, FailedPrecondition, InvalidArgument, Unimplemented, concerning
 from swarm_agent.model.ids import new_id
-from swarm_agent.model.levels import V0_6, V0_7
+from swarm_agent.model.levels import V0_6, V0_7, V0_9
 from swarm_agent.model.network import predefined
 from swarm_agent.model.network.addresses import DEFAULT_GOSSIP_PORT
 from swarm_agent.model.objects import (
@@ -38,7 +38,7 @@ from swarm_agent.model.specs import NetworkAttachmentConfig, ServiceSpec
 from swarm_agent.model.volume.project_folders import content_mounts
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
-from swarm_client.rules.job_labels import MANUAL, ON_DEMAND_LEVEL, keep_waiting
+from swarm_client.rules.job_labels import MANUAL, keep_waiting
 
 from . import backup_plans, capacity, labels, levels, routes, service_spec, volume_rules
 from .dependencies import check_dependencies
@@ -225,7 +225,7 @@ def _is_forced(spec: ServiceSpec, stored: ServiceSpec) -> bool:
 
 def _keep_job_waiting(tx: Tx, spec: ServiceSpec, stored: ServiceSpec) -> ServiceSpec:
     """Only a forced update turns a scheduled job into one that runs at once."""
-    if not mode_of(spec).is_job or _is_forced(spec, stored) or levels.current(tx) < ON_DEMAND_LEVEL:
+    if not mode_of(spec).is_job or _is_forced(spec, stored) or levels.current(tx) < V0_9:
         return spec
     return replace(spec, labels=keep_waiting(stored.labels, spec.labels))
 

@@ -15,7 +15,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.err
     Kind,
     Unreachable,
 )
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.levels import V0_5, lacks_call
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.levels import lacks_call
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.polling import poll, retry_request
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.cluster import (
     is_clone,
@@ -23,6 +23,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resourc
     node_summary,
     read_membership,
 )
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules import levels
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.remedies import Action
 
 # Options for creating or joining a cluster.
@@ -185,7 +186,7 @@ class LocalNode(Declaration):
         try:
             self.client.post("/swarm-agent/v1/managers", {"RemoteAddrs": remotes})
         except ApiError as error:
-            if not lacks_call(self.client, error, V0_5):  # an older agent can only try the addresses that it knows
+            if not lacks_call(self.client, error, levels.RECONNECTION):  # an older agent tries the addresses it knows
                 raise
         self.check_cluster(self.wait_for("active"))
 

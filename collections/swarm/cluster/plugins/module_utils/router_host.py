@@ -22,6 +22,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.supported import OLD
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.answers import Json
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import Client
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules import levels
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.remedies import Action
 from ansible_collections.swarm.cluster.plugins.module_utils.systemd import Unit
 
@@ -30,7 +31,6 @@ UNIT_FILE = f"/etc/systemd/system/{SERVICE}"
 RUN_FOLDER = "/run/swarm-router"
 PROGRAM = "/usr/sbin/haproxy"
 PACKAGE = "haproxy"
-SHARING_LEVEL = 4
 
 
 def installed_version() -> str:
@@ -56,7 +56,7 @@ def _published() -> list[str]:
     """The router's ports that services publish through ingress, while the cluster is too old to share them."""
     client = Client(timeout=10)
     with contextlib.suppress(ClientError):
-        if client.call("GET", "/swarm-agent/v1/level")["Cluster"] >= SHARING_LEVEL:
+        if client.call("GET", "/swarm-agent/v1/level")["Cluster"] >= levels.SHARED_ROUTER_PORTS:
             return []
     try:
         frontends = client.call("GET", "/swarm-agent/v1/mesh")["frontends"]

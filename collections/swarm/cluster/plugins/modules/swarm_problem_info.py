@@ -74,9 +74,8 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operati
     read_advice,
     read_problems,
 )
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules import levels
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_module import SwarmModule
-
-CHECKS_LEVEL = 5
 
 
 def gather(reader: Declaration) -> dict[str, Any]:
@@ -85,7 +84,8 @@ def gather(reader: Declaration) -> dict[str, Any]:
     if found.unknown:
         raise ClientError(found.unknown)
     problems = [problem(it["kind"], it["name"], it["text"], it["reason"], is_error(it)) for it in found.problems]
-    return {"problems": problems, "advice": read_advice(reader.client), "hosts_checked": found.level >= CHECKS_LEVEL}
+    are_checked = found.level >= levels.HOST_CHECKS
+    return {"problems": problems, "advice": read_advice(reader.client), "hosts_checked": are_checked}
 
 
 def problem(kind: str, name: str, text: str, reason: str, is_error: bool) -> dict[str, str]:

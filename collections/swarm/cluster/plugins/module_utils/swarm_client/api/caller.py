@@ -8,7 +8,6 @@ from .client import Client
 from .errors import ClientError
 
 PATH = "/swarm-agent/v1/caller"
-LEVEL = 5  # the first with access keys
 
 
 class OtherStack(ClientError):

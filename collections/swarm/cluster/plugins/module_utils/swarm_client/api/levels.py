@@ -7,7 +7,6 @@ from .client import Client
 from .errors import ApiError, ClientError, Kind
 
 PATH = "/swarm-agent/v1/level"
-V0_5, V0_6, V0_7, V0_8, V0_9, V0_10 = 3, 4, 5, 6, 7, 8
 
 
 def lacks_call(client: Client, error: ClientError, level: int, *, on_any_host: bool = False) -> bool:

@@ -11,9 +11,10 @@ from ..api.caller import read_access_key
 from ..api.client import Client
 from ..api.errors import ApiError
 from ..api.failover import write_once
-from ..api.levels import V0_6, lacks_call
+from ..api.levels import lacks_call
 from ..resources.routes import read_routes
 from ..resources.stack import NAMESPACE
+from ..rules import levels
 from ..rules.findings import Finding
 from ..rules.grants import ACCESS, advise_grant, read_rejection
 from ..rules.label_rules import IGNORED
@@ -35,7 +36,7 @@ def ask_cluster(client: Client, plan: Plan, at: Locate, preview: Json | None = N
     try:
         found = write_once(lambda: client.post("/swarm-agent/v1/validate", request, warnings="1")) if asked else []
     except ApiError as error:
-        if not lacks_call(client, error, V0_6, on_any_host=True):
+        if not lacks_call(client, error, levels.VALIDATION, on_any_host=True):
             raise
         return []
     warnings, objects, services = [], [], []

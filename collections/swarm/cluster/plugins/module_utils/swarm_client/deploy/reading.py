@@ -14,11 +14,12 @@ from ..resources import history, networks, patch, volumes
 from ..resources.image_copies import list_image_hosts
 from ..resources.patch import labels_of, read, write
 from ..resources.publications import list_publications
-from ..resources.registry_logins import ANONYMOUS_RETRY_LEVEL, LOGIN_LABEL
+from ..resources.registry_logins import LOGIN_LABEL
 from ..resources.service import IMAGE, PLATFORMS, Services
 from ..resources.service_values import image_name
 from ..resources.stack import KINDS, NAMESPACE
 from ..resources.survey import HostSurvey, survey_hosts
+from ..rules import levels
 from ..rules.subnets import DEFAULT_POOL
 from .changes import CreateNetwork, Plan
 from .checks.hosts_in_use import expand_slots, list_written_volumes
@@ -37,7 +38,7 @@ from .image.images import (
     list_declared_folders,
     query_each,
 )
-from .state import LEVEL, Image, State, list_mounts, make_stack_filter, name_repository
+from .state import Image, State, list_mounts, make_stack_filter, name_repository
 
 
 def recall_folders(client: Client, stack: str, read_only: list[str], lenient: bool = False) -> dict[str, str]:
@@ -57,7 +58,7 @@ def read_stack(access: Access, stack: str) -> State:
     if cluster is None:
         return State(stack)
     level = volumes.read_feature_level(access.client)
-    managed = volumes.list_managed_volumes(access.client) if level >= volumes.LEVEL else []
+    managed = volumes.list_managed_volumes(access.client) if level >= levels.VOLUMES else []
     pools = tuple(cluster.get("DefaultAddrPool") or DEFAULT_POOL)
     return State(stack, level, labels_of(cluster), all_services=access.ask("/services"), volumes=managed, pools=pools)
 
@@ -89,7 +90,7 @@ def _add_images_and_data(access: Access, services: Services, desired: Desired, s
         state = add_departed_services(access, state)
     state = replace(state, imageless=lost.find_imageless(access.client, desired, state))
     images = {short: _resolve_image(services, desired, short, state, options) for short in desired.services}
-    if not state.manager or state.level < LEVEL:
+    if not state.manager or state.level < levels.KEPT_FOLDERS:
         return replace(state, images=images)
     asking = [short for short, given in desired.services.items() if not desired.stack_file and may_have_data(given)]
     declared = _list_build_folders(desired, state, images)
@@ -240,5 +241,5 @@ def _resolve_image(services: Services, desired: Desired, short: str, state: Stat
         copy = services.find_local_image(image_name(declared))
         resolve = "always" if copy else "changed"
     services.pin(pin, current, declared, resolve, given["placement"]["platforms"], copy)
-    services.log_in(pin, current, renews=state.level < ANONYMOUS_RETRY_LEVEL)
+    services.log_in(pin, current, renews=state.level < levels.ANONYMOUS_RETRY)
     return Image(read(pin.wanted, IMAGE), read(pin.wanted, PLATFORMS), pin.wanted["Labels"].get(LOGIN_LABEL, ""))

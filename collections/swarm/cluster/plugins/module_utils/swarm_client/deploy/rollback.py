@@ -21,8 +21,9 @@ from ..resources.service_table import OPTIONS
 from ..resources.service_values import mode_of, mode_options
 from ..resources.stack import KINDS
 from ..resources.stack_successors import is_in_the_way
+from ..rules import levels
 from ..rules.findings import Finding
-from ..rules.job_labels import CRON, ON_DEMAND_LEVEL, keep_waiting
+from ..rules.job_labels import CRON, keep_waiting
 from . import progress
 from .changes import (
     INVALID,
@@ -123,7 +124,7 @@ def _remove_new_schedules(one_shots: dict[str, Json], state: State, plan: Plan) 
     for name, kept in sorted(one_shots.items()):
         spec, present = kept["Spec"], labels_of(state.services.get(name, {}))
         if CRON in present and mode_of(spec).endswith("-job"):
-            if state.level >= ON_DEMAND_LEVEL:
+            if state.level >= levels.MANUAL_JOBS:
                 found[name] = {**kept, "Spec": {**spec, "Labels": keep_waiting(present, spec["Labels"])}}
             else:
                 plan.warn(NOT_APPLIED, name, f"job {name} keeps its schedule until all hosts are upgraded")

@@ -10,11 +10,9 @@ from ..resources.origins import Entry
 from ..resources.patch import labels_of, read
 from ..resources.stack import KINDS, NAMESPACE
 from ..resources.survey import HostSurvey
-from ..rules import programs
+from ..rules import levels, programs
 from ..rules.subnets import DEFAULT_POOL
 
-LEVEL = 4
-"""The feature level with kept folders, project folders, and tasks that follow Compose."""
 BUILDS = programs.BUILDS
 SLOT = re.compile(r"\{\{\s*\.Task\.Slot\s*\}\}")
 SERVICE_NAME = re.compile(r"\{\{\s*\.Service\.Name\s*\}\}")
@@ -78,7 +76,7 @@ class State:
     """Objects are as the API returns them, and by name."""
 
     stack: str
-    level: int = LEVEL
+    level: int = levels.KEPT_FOLDERS
     labels: Json = field(default_factory=dict)  # the cluster's
     manager: str = ""  # the id of the node that answers; "" without a cluster
     nodes: list[Json] = field(default_factory=list)

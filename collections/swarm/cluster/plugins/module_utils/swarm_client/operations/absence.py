@@ -19,12 +19,12 @@ from ..resources.health import problems, short_by_drains
 from ..resources.patch import labels_of
 from ..resources.routes import ROUTER_LABEL, describe_router_problem, read_routers, read_routes
 from ..resources.volumes import list_managed_volumes
+from ..rules import levels
 from ..rules.remedies import Action, advise_verb
 from .readiness import list_completed_services
 
 LABEL, LEAVING, LEAVING_VALUE = "swarm.cluster.reboot", "swarm.cluster.leaving", "reboot"
 COSTS = ("volume", "data", "service", "router", "manager", "quorum")
-LEVEL = 5
 SETTLE = 30  # the most seconds to wait for a healthy cluster before a reboot
 POLL = 0.5  # seconds
 
@@ -38,7 +38,7 @@ def format_reboot_state(node: Json) -> str:
     """Return a node's reboot state for a table. It is "-" for an old agent or a host that is down."""
     if has_begun(node):
         return "begun"
-    if node["feature_level"] < LEVEL or node["state"] != "ready":
+    if node["feature_level"] < levels.REBOOTS or node["state"] != "ready":
         return "-"
     reason = node.get("reboot", "")
     return reason if reason.startswith("unknown") else f"needed ({reason})" if reason else "no"

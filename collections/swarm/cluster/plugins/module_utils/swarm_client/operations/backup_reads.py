@@ -14,11 +14,11 @@ from ..api.polling import Tell
 from ..resources import backup_lists, volume_changes
 from ..resources.backup_jobs import Backup, Jobs
 from ..resources.volumes import list_managed_volumes, make_volume_path, read_backups, require_release
+from ..rules import levels
 from ..rules.backup_frames import FrameKind, clean_path
 from ..rules.words import format_count, join_names
 from ..transport.streams import open_stream
 
-LEVEL = 6
 SILENCE = 120.0  # seconds; the manager sends a frame every few seconds
 
 
@@ -59,7 +59,7 @@ class Reading:
 
 def require_level(client: Client) -> None:
     """Refuse a cluster whose hosts cannot read from a backup."""
-    require_release(client, LEVEL, "reading from a backup", "restore the whole backup into a new volume")
+    require_release(client, levels.BACKUP_READS, "reading from a backup", "restore the whole backup into a new volume")
 
 
 def read_path(path: str) -> str:

@@ -8,7 +8,8 @@ from dataclasses import dataclass, field
 from ..api.answers import Json
 from ..api.client import Client, join_path
 from ..api.errors import ApiError, ClientError, Kind
-from ..api.levels import V0_5, lacks_call
+from ..api.levels import lacks_call
+from ..rules import levels
 
 LOSSES = "/swarm-agent/v1/losses"
 
@@ -29,7 +30,7 @@ def read_problems(client: Client) -> ProblemList:
         overlaps = [_describe_overlap(overlap) for overlap in client.find("/swarm-agent/v1/overlaps") or ()]
         summary = client.get("/swarm-agent/v1/ui/summary")
     except ApiError as error:
-        is_old = error.is_absence and lacks_call(client, error, V0_5)  # a worker's refusal says more
+        is_old = error.is_absence and lacks_call(client, error, levels.PROBLEMS)  # a worker's refusal says more
         why = "this agent is too old to list problems" if is_old else error.text
         return ProblemList(overlaps, unknown=why)
     problems = sorted([*summary["problems"], *overlaps], key=lambda problem: not is_error(problem))

@@ -10,9 +10,9 @@ from ..api.errors import ClientError
 from ..api.polling import poll, read_patiently
 from ..resources.routes import read_routes
 from ..resources.volumes import read_feature_level, require_release
+from ..rules import levels
 
 PATH = "/swarm-agent/v1/maintenance"
-LEVEL = 6
 RETRY_AFTER = 300  # seconds
 OFF: Json = {
     "Enabled": False,
@@ -26,7 +26,7 @@ _STORED = "the change is stored, and each router applies it as soon as it can; `
 
 def read_maintenance(client: Client, stack: str) -> Json:
     """Return the stack's state. A cluster of an earlier release has no maintenance mode."""
-    return dict(client.get(join_path(PATH, stack))) if read_feature_level(client) >= LEVEL else OFF
+    return dict(client.get(join_path(PATH, stack))) if read_feature_level(client) >= levels.MAINTENANCE else OFF
 
 
 def build_settings(allow: Sequence[str], retry_after: int, page: str) -> Json:
@@ -37,7 +37,7 @@ def build_settings(allow: Sequence[str], retry_after: int, page: str) -> Json:
 
 def start_maintenance(client: Client, stack: str, settings: Json, user: str, dry_run: bool = False) -> Json:
     """Store the settings in place of earlier ones, and return the new state."""
-    require_release(client, LEVEL, "maintenance mode")
+    require_release(client, levels.MAINTENANCE, "maintenance mode")
     return dict(client.post(join_path(PATH, stack), {"Settings": settings, "User": user, "DryRun": dry_run}))
 
 

@@ -22,6 +22,7 @@ from ..resources.cluster import find_node, node_summary, read_labels, service_su
 from ..resources.patch import labels_of, read
 from ..resources.previews import omit_preview_volumes
 from ..resources.volumes import make_volume_path, read_backups
+from ..rules import levels
 from ..rules.remedies import Action, advise_verb
 from . import offsite, recovery_plan, restore_plan, volume_recovery
 from .recovery_plan import CONSTRAINTS, is_lost, is_worse
@@ -31,7 +32,6 @@ PATIENCE = 90.0
 """Seconds for the managers to notice a loss, to find out who has the images, and for services without volumes."""
 POLL = 0.5  # seconds
 STATE_TIMEOUT = 300.0  # seconds for the state backup at the end
-_IMAGE_LEVEL = 4
 
 
 class Recovery:
@@ -197,7 +197,7 @@ class Recovery:
             )
 
     def _find_imageless_services(self) -> dict[str, str]:
-        if volumes.read_feature_level(self._client) < _IMAGE_LEVEL:
+        if volumes.read_feature_level(self._client) < levels.IMAGE_COPIES:
             return {}
         images = image_copies.await_copies(self._client, self._patience, lambda image: image["State"] == "checking")
         return recovery_plan.find_imageless_services(images, self._client.get("/services"))

@@ -5,7 +5,8 @@ from __future__ import annotations
 from ..api.answers import Json
 from ..api.client import Client, join_path
 from ..api.errors import ApiError
-from ..api.levels import V0_8, lacks_call
+from ..api.levels import lacks_call
+from ..rules import levels
 from .logs import read_last_lines
 
 EXPLAIN = "/swarm-agent/v1/explain"
@@ -18,7 +19,7 @@ def read_causes(client: Client, stack: str) -> dict[str, str]:
     try:
         return dict(client.get("/swarm-agent/v1/ends", stack=stack))
     except ApiError as error:
-        if error.status != 403 and not lacks_call(client, error, V0_8):  # a key is forbidden unknown calls
+        if error.status != 403 and not lacks_call(client, error, levels.END_RECORDS):  # 403: a key, an unknown call
             raise
         return {}
 

@@ -10,18 +10,18 @@ from ..api.answers import Json, parse_answer, to_json
 from ..api.client import Client
 from ..api.errors import ClientError
 from ..api.failover import write_once
+from ..rules import levels
 from . import volumes
 from .origins import Entry, Origin, Revision
 
 PATH = "/swarm-agent/v1/deployments"
-LEVEL = 4
 FORWARD, DOWN = "forward", "down"
 """What a failure may leave: a newer version, because going back was worse, or a site that fails its check."""
 
 
 def read_history(client: Client, stack: str, level: int) -> list[Entry]:
     """Return a stack's deployments, oldest first."""
-    return [parse_answer(Entry, it) for it in client.get(PATH, stack=stack)] if level >= LEVEL else []
+    return [parse_answer(Entry, it) for it in client.get(PATH, stack=stack)] if level >= levels.HISTORY else []
 
 
 def find_last_success(entries: Sequence[Entry]) -> Entry:
@@ -87,7 +87,7 @@ class Recorder:
         if self._entry is None:
             self._entry = Entry()
             with self._warn_on_error():
-                if volumes.read_feature_level(self._client) >= LEVEL:
+                if volumes.read_feature_level(self._client) >= levels.HISTORY:
                     ours, unknown = to_json(self._origin), to_json(Revision())
                     known = {key: ours[key] for key in unknown if ours[key] != unknown[key]}
                     request = {**known, "Stack": self._stack, "Allowed": self.allowed}
@@ -99,7 +99,7 @@ class Recorder:
     def _find_own_entry(self, result: str) -> Entry | None:
         """Return this deployment's entry if it has this result. Under the lock, only the agent adds another entry,
         for a stack without a history, and that has no user."""
-        new = [entry for entry in read_history(self._client, self._stack, LEVEL) if entry.id not in self._earlier]
+        new = [it for it in read_history(self._client, self._stack, levels.HISTORY) if it.id not in self._earlier]
         return next((entry for entry in new[-1:] if entry.user and entry.result == result), None)
 
     def resume(self, entries: list[Entry]) -> None:

@@ -9,8 +9,6 @@ import os
 import re
 from dataclasses import dataclass, field
 
-LEVEL = 6
-
 PROJECT = "project"  # a file that git tracks, or Compose's own search for files
 CHECKOUT = "checkout"  # a file that only this checkout has, such as an ignored .env
 OPTION = "option"  # -f or --env-file

@@ -6,10 +6,10 @@ from ..api.answers import Json
 from ..api.client import Client, join_path
 from ..api.errors import ClientError
 from ..api.polling import FOREVER, Tell, ignore, poll, read_patiently
+from ..rules import levels
 from .patch import read
 from .volumes import require_release
 
-LEVEL = 6
 SUCCEEDED = "succeeded"
 _OPEN = ("running", "retrying")
 _JOBS = "/swarm-agent/v1/jobs"
@@ -28,7 +28,7 @@ def is_scheduled(service: Json) -> bool:
 
 def require_level(client: Client) -> None:
     """Refuse a cluster that records no runs."""
-    require_release(client, LEVEL, "listing and starting job runs")
+    require_release(client, levels.JOB_RUNS, "listing and starting job runs")
 
 
 def read_runs(client: Client, name: str) -> Json:

@@ -5,7 +5,8 @@ from __future__ import annotations
 from ..api.answers import Json
 from ..api.client import Client
 from ..api.errors import ClientError
-from ..api.levels import V0_6, lacks_call
+from ..api.levels import lacks_call
+from ..rules import levels
 
 REFUSED_NOW = "the cluster would refuse this now: "
 
@@ -15,7 +16,7 @@ def predict_refusals(client: Client, proposal: Json) -> list[str]:
     try:
         rejections = client.post("/swarm-agent/v1/validate", {"Changes": [proposal]})
     except ClientError as error:
-        if not error.no_cluster and not lacks_call(client, error, V0_6, on_any_host=True):
+        if not error.no_cluster and not lacks_call(client, error, levels.VALIDATION, on_any_host=True):
             raise
         return []
     return [REFUSED_NOW + rejection["Message"] for rejection in rejections]

@@ -9,13 +9,12 @@ from ..api import caller
 from ..api.answers import Json
 from ..api.client import Client, join_path
 from ..api.errors import ClientError
+from ..rules import levels
 from ..rules.preview_names import name_set
 from . import history, inputs
-from .previews import DEFAULTS, LEVEL, SETUPS, build_settings, find_setup, warn_of_queues
+from .previews import DEFAULTS, SETUPS, build_settings, find_setup, warn_of_queues
 from .stack_variables import Variables, read_variables
 from .volumes import require_release
-
-ISOLATION_LEVEL = 8
 
 
 @dataclass(frozen=True)
@@ -31,7 +30,7 @@ class SetupChange:
 
 def change_setup(client: Client, project: str, given: Json, dry_run: bool = False) -> SetupChange:
     """Store the given settings. The others stay as they are, or begin with their defaults. Raises ClientError."""
-    require_release(client, LEVEL, "a preview")
+    require_release(client, levels.PREVIEWS, "a preview")
     caller.require_administrator(client, "`swarm preview set`")
     setup = find_setup(client, project)
     if setup is None and "Domain" not in given:
@@ -40,7 +39,7 @@ def change_setup(client: Client, project: str, given: Json, dry_run: bool = Fals
     before = setup["Settings"] if setup else {}
     wanted = build_settings(DEFAULTS) | before | given
     if wanted.get("Isolated"):  # an older agent would ignore the setting
-        require_release(client, ISOLATION_LEVEL, "an isolated preview")
+        require_release(client, levels.ISOLATED_PREVIEWS, "an isolated preview")
     stored = client.call("POST", join_path(SETUPS, project), {"dry-run": dry_run}, wanted)
     of_production = read_variables(client, project)
     known = {*of_production, *_list_deployed_variables(client, project)}
@@ -51,7 +50,7 @@ def change_setup(client: Client, project: str, given: Json, dry_run: bool = Fals
 
 def _list_deployed_variables(client: Client, stack: str) -> list[str]:
     """Return the variables that a stack's last deployment has had, but not from a file that git tracks."""
-    sources = history.find_last_success(history.read_history(client, stack, LEVEL)).inputs.sources
+    sources = history.find_last_success(history.read_history(client, stack, levels.PREVIEWS)).inputs.sources
     given = [name for name, source in sources.items() if source not in (inputs.PROJECT, inputs.NOWHERE)]
     names = [inputs.split_entry(name)[0] for name in given]
     return [name for name in names if name.isidentifier() and not name.startswith("COMPOSE_")]

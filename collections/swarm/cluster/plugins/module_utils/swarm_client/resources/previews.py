@@ -11,12 +11,13 @@ from ..api.client import Client, join_path
 from ..api.errors import ClientError
 from ..api.failover import write_once
 from ..api.polling import poll
+from ..rules import levels
 from ..rules import preview_names as names
 from ..rules.values import SECOND, duration, size
 from .volumes import require_release
 
 PATH, SETUPS = "/swarm-agent/v1/previews", "/swarm-agent/v1/preview-setups"
-LEVEL = 7
+LEVEL = levels.PREVIEWS
 DEFAULTS: Json = {"seed": "", "limit": 5, "lifetime": "7d", "memory": "1G", "certificates": 20, "allow": []}
 
 
@@ -59,7 +60,7 @@ def find_setup(client: Client, project: str) -> Json | None:
 
 def require_setup(client: Client, project: str) -> Json:
     """Return a project's Settings and Previews, or say why there are none."""
-    require_release(client, LEVEL, "a preview")
+    require_release(client, levels.PREVIEWS, "a preview")
     if (setup := find_setup(client, project)) is None:
         caller.require_stack(client, names.name_set(project))
         remedy = f"an administrator can run `swarm preview set {project} --domain DOMAIN` (swarm_preview in Ansible)"

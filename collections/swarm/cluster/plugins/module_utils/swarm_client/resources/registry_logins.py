@@ -21,7 +21,6 @@ from .blobs import fingerprint
 HUB = "docker.io"
 HUB_SERVER = "https://index.docker.io/v1/"  # Docker Hub's name in config.json and in credential helpers
 LOGIN_LABEL = "swarm.cluster.registry_login"
-ANONYMOUS_RETRY_LEVEL = 8  # from this level on, hosts pull without a login that the registry refuses
 HELPER_SECONDS = 60  # a helper may ask for a passphrase
 _LOGINS = {
     "type": "list",

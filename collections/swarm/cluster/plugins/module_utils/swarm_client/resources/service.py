@@ -9,7 +9,8 @@ from ..api.client import by_name
 from ..api.errors import ApiError, ClientError, Kind, Unreachable
 from ..api.polling import poll
 from ..api.reading import Access
-from ..rules.job_labels import CRON, ON_DEMAND, ON_DEMAND_LEVEL, keep_waiting
+from ..rules import levels
+from ..rules.job_labels import CRON, ON_DEMAND, keep_waiting
 from ..rules.programs import BUILDS
 from ..rules.values import SECOND, text_of, texts
 from . import blobs, jobs, rollout, volumes
@@ -167,7 +168,7 @@ class Services:
         whole["labels"] = keep_waiting(read(current, "Labels") or {}, whole["labels"])
         if whole["labels"].get(CRON) == ON_DEMAND and (exact or params["labels"] is not None):
             subject = f"keeping job {name} from running without a schedule"
-            volumes.require_release(self.client, ON_DEMAND_LEVEL, subject, "remove the job")
+            volumes.require_release(self.client, levels.MANUAL_JOBS, subject, "remove the job")
         if exact:
             _require_whole(name, params, current)
             return service_plan(name, whole, current, whole=True)

@@ -11,7 +11,8 @@ from dataclasses import dataclass, field
 from ..api.answers import Json, parse_answer
 from ..api.client import Client
 from ..api.errors import ApiError, ClientError
-from ..api.levels import V0_7, lacks_call
+from ..api.levels import lacks_call
+from ..rules import levels
 from ..rules.remedies import Action
 
 PATH = "/swarm-agent/v1/variables"
@@ -142,7 +143,7 @@ def apply_changes(client: Client, stack: str, changes: Changes, user: str, dry_r
         client.post(f"{PATH}/{stack}", {"Set": values, "Remove": changes.removed, "User": user, "DryRun": dry_run})
     except ApiError as error:
         too_old = f"stored variables need release 0.7 on all hosts; run {Action.UPGRADE()}"
-        is_old = lacks_call(client, error, V0_7, on_any_host=True)
+        is_old = lacks_call(client, error, levels.VARIABLES, on_any_host=True)
         raise ClientError(too_old if is_old else error.reason) from None
 
 

@@ -12,8 +12,9 @@ from urllib.parse import quote_plus
 from ..api.answers import parse_answer
 from ..api.client import Client
 from ..api.errors import ApiError
-from ..api.levels import V0_9, lacks_call
+from ..api.levels import lacks_call
 from ..api.reading import Access
+from ..rules import levels
 from ..rules.words import join_names
 
 QUERY_BYTES = 128 * 1024  # half of the largest head that an agent accepts
@@ -131,7 +132,7 @@ def _ask_hosts(client: Client, stack: str, query: dict[str, str]) -> tuple[HostS
     try:
         found = client.get(f"/swarm-agent/v1/surveys/{stack}", **query)
     except ApiError as error:
-        if error.status != 403 and not lacks_call(client, error, V0_9):  # a key is forbidden unknown calls
+        if error.status != 403 and not lacks_call(client, error, levels.SURVEYS):  # a key is forbidden unknown calls
             raise
         return ()
     return tuple(parse_answer(HostSurvey, host) for host in found)

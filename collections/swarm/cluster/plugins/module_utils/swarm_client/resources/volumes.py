@@ -5,14 +5,13 @@ from __future__ import annotations
 from ..api.answers import Json
 from ..api.client import Client
 from ..api.errors import ClientError
+from ..rules import levels
 from ..rules.remedies import Action
 
 LABEL = "swarm.volumes"
 """On a service, it makes volumes managed. On the cluster, it sets the default. On a node, it permits the removal."""
 MANAGED, SHARED, LOCAL, ABANDON = "managed", "shared", "local", "abandon"
 PATH = "/swarm-agent/v1/volumes"
-LEVEL = 3
-_RELEASES = {4: "0.6", 5: "0.7", 6: "0.8", 7: "0.9", 8: "0.10"}  # the first of each feature level
 PASSING = ("searching", "arriving", "moving")
 """States that end without a user's help."""
 
@@ -34,7 +33,7 @@ def require_release(client: Client, level: int, subject: str, alternative: str =
     """Raise ClientError if the cluster's feature level is too low for `subject`."""
     if read_feature_level(client) < level:
         remedy = f"upgrade them with {Action.UPGRADE()}" + (f"; or {alternative}" if alternative else "")
-        raise ClientError(f"{subject} needs release {_RELEASES[level]} on all hosts", remedy=remedy)
+        raise ClientError(f"{subject} needs release {levels.RELEASES[level]} on all hosts", remedy=remedy)
 
 
 def list_managed_volumes(client: Client) -> list[Json]:

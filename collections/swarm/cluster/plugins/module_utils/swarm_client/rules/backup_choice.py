@@ -19,7 +19,6 @@ HELP = (
 )
 NEWEST = ("", "latest", "newest")
 OTHER_IDS = "; a backup has a different id in the off-site copy, so select the backup by its time"
-TOGETHER_LEVEL = 6  # the feature level of `volume restore --together`
 SHORTEST_ID = 4  # characters
 
 

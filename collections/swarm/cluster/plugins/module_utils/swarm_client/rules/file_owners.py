@@ -11,7 +11,6 @@ PRIVATE = "swarm.task.private_files"
 """On a service: `true` makes its private files private, also those that it already has. `false` opens them to all."""
 OWNERS = "swarm.deploy.owners"
 """On a service that was moved from Compose: UID:GID:MODE:TARGET of each file that was private on the server."""
-LEVEL = 8
 
 
 def narrow_by_folders(file: tuple[int, int, int], folders: Iterable[tuple[int, int, int]]) -> tuple[int, int, int]:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 LABEL = "swarm.publish.ipv6"
-LEVEL = 8
 PROTOCOLS = ("tcp", "udp")
 MAX_PORTS = 100  # on one host; each port takes a process with about five threads
 YES, NO = ("true", "1", "yes"), ("false", "0", "no")

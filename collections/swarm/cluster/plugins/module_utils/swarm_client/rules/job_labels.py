@@ -7,7 +7,6 @@ from collections.abc import Mapping
 CRON, MISSED, OVERLAP = "swarm.job.cron", "swarm.job.missed", "swarm.job.overlap"
 MANUAL, COMPOSE_JOB = "swarm.job.manual", "swarm.job.compose"
 ON_DEMAND = "@manual"  # the schedule that is never due
-ON_DEMAND_LEVEL = 7
 
 
 def keep_waiting(present: Mapping[str, str], wanted: Mapping[str, str]) -> dict[str, str]:

@@ -6,7 +6,6 @@ import re
 from collections.abc import Mapping
 
 PERIODS = ("last", "hourly", "daily", "weekly", "monthly", "yearly")
-LEVEL = 6  # from which the following apply
 
 GRACE_DAYS = 7
 """How long an unscheduled backup stays, and how long the former rules still apply after they were lowered."""

@@ -15,6 +15,8 @@ import re
 from collections.abc import Iterable
 from typing import NamedTuple
 
+from . import levels
+
 PREFIX = "swarm."
 
 ANY_NAME = "NAME"
@@ -49,7 +51,7 @@ class Label(NamedTuple):
 
     name: str
     place: Place
-    level: int = 1  # the cluster's feature level from which it may be set
+    level: int = levels.ANY  # the cluster's feature level from which it may be set
     levels_by_value: tuple[tuple[str, int], ...] = ()  # the values that need another level
     is_internal: bool = False  # the programs set it
     level_with_zone: int = 0  # of a schedule: the level that a time zone needs

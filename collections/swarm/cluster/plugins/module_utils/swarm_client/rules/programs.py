@@ -16,8 +16,6 @@ from .folders import clean_path, is_inside
 LABEL, NONE = "swarm.task.program", "none"
 BUILDS = "swarm-build/"
 """Begins the name of a project's own image. The rest is the stack's name, which says nothing about the service."""
-NOTES_LEVEL = 8
-"""From this feature level on, all hosts keep host names and unfinished initialisations with the data."""
 AWAITED = "swarm.deploy.awaited"
 """On a service for whose health check another one waits. Its task counts as a server, whatever it runs."""
 SETTING_UP = "setting up its data"

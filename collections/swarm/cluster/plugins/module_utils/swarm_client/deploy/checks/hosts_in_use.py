@@ -14,12 +14,12 @@ from ...resources.patch import read
 from ...resources.publications import Publication, list_publications
 from ...resources.stack_successors import is_system_path
 from ...resources.survey import Container, HostSurvey
+from ...rules import levels
 from ...rules.findings import Finding, Kind, Severity
 from ...rules.writers import advise_stopping
 from ..changes import CreateNetwork, Plan
 from ..state import SLOT, State, list_mounts
 
-SURVEY_LEVEL = 7
 PORT = Kind("port", Severity.CONSENT, "the port", "A container or a program of a host serves a newly published port.")
 WRITER = Kind(
     "writer",
@@ -65,7 +65,7 @@ def check_hosts(state: State, plan: Plan) -> Iterator[Finding]:
         host = _omit_project(whole, state.stack) if moves_project else whole
         if host.error and (new_ports or new_volumes):
             fact = f"cannot check whether something on {host.hostname} uses the new ports or volumes: {host.error}"
-            is_silent = state.level >= SURVEY_LEVEL and read(nodes.get(host.node_id), "Status.State") == "ready"
+            is_silent = state.level >= levels.SURVEYS and read(nodes.get(host.node_id), "Status.State") == "ready"
             if is_silent and plan.volumes and not (state.departed or present or moves_project):
                 yield Finding(UNSEEN, host.hostname, fact, "It may run this project with Compose, so try again.")
             else:

@@ -14,6 +14,7 @@ from ...api.answers import Json
 from ...resources import inputs, repositories
 from ...resources.inputs import CHECKOUT, ENVIRONMENT, NOWHERE, OPTION, PROJECT, STORED
 from ...resources.origins import Entry, Origin
+from ...rules import levels
 from ...rules.findings import Finding, Kind, Severity
 from ...rules.words import join_names
 from ..changes import Plan
@@ -56,7 +57,7 @@ def check_machine(desired: Desired, state: State, plan: Plan, origin: Origin, re
 
 def record_inputs(desired: Desired, state: State, origin: Origin, plan: Plan) -> tuple[inputs.Inputs, bool]:
     """Return the inputs for the history, and whether it needs them even if nothing changes."""
-    if desired.stack_file or not origin.inputs or state.level < inputs.LEVEL:
+    if desired.stack_file or not origin.inputs or state.level < levels.INPUTS:
         return inputs.Inputs(), False
     ours, theirs = origin.inputs, find_entry(state).inputs
     others = [it for it in theirs.checkouts if it not in ours.checkouts]

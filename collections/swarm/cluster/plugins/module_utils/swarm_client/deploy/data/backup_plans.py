@@ -12,8 +12,7 @@ from ...api.answers import Json
 from ...resources.blobs import BACKUP_PASSWORD
 from ...resources.origins import Entry
 from ...resources.patch import labels_of, read
-from ...rules import keep_rules
-from ...rules.backup_choice import TOGETHER_LEVEL
+from ...rules import keep_rules, levels
 from ...rules.findings import Finding, Kind, Severity
 from ...rules.words import format_stamp
 from ..changes import INVALID, BackUp, DeclareService, Plan
@@ -87,7 +86,7 @@ def check_backup_labels(before: Json | None, spec: Json, level: int) -> Iterator
         return
     if REPOSITORY not in old_labels or not keep_rules.is_lowered(old, new):
         return
-    when = f"after {keep_rules.GRACE_DAYS} days" if level >= keep_rules.LEVEL else "at the next backup"
+    when = f"after {keep_rules.GRACE_DAYS} days" if level >= levels.BACKUP_GRACE else "at the next backup"
     change = f"{spec['Name']} lowers {_KEEP} from {keep_rules.describe_keep(old)} to {keep_rules.describe_keep(new)}"
     remedy = f"The backups that it no longer keeps are deleted {when}, unless you raise it again."
     yield Finding(BACKUPS, spec["Name"], change, remedy)
@@ -186,7 +185,7 @@ def _list_restore_steps(
         return [f"{aim}, load the output of `swarm volume dump {arguments[0]}` into the database."]
     if len(backups) == 1:
         return [f"{aim}, run `swarm volume restore {arguments[0]}`."]
-    if level >= TOGETHER_LEVEL:
+    if level >= levels.JOINT_RESTORES:
         return [f"{aim}, run `swarm volume restore {arguments[0]} --together`."]
     names = {it["Volume"] for it in backups}
     users = sorted({user for it in volumes if it["Name"] in names for user in it["Services"]})

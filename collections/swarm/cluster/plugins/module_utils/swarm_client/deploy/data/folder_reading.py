@@ -13,6 +13,7 @@ from ...api.client import Client
 from ...api.errors import ApiError, ClientError, Kind
 from ...resources.patch import labels_of
 from ...resources.volumes import list_managed_volumes
+from ...rules import levels
 from ...rules.folders import SCRATCH, is_in_scratch
 from ..desired import Desired, ProjectFolder
 from ..image.images import query_each
@@ -21,7 +22,6 @@ from . import merges, writes
 from .project_folders import (
     CONTENT,
     DATA,
-    MERGE_LEVEL,
     MERGED,
     find_deployed_kinds,
     format_folder,
@@ -61,7 +61,7 @@ def _query_volume(
     client: Client, volume: str, state: State, listing: Json | None = None, **query: object
 ) -> Json | None:
     """Return the host's answer about a volume, or None if no host has it. With a listing, it includes conflicts."""
-    if not (node := find_host(volume, state)) or state.level < MERGE_LEVEL:
+    if not (node := find_host(volume, state)) or state.level < levels.MERGED_FOLDERS:
         return None
     record = next((it for it in state.volumes if it["Name"] == volume), {})
     host = record.get("Hostname", "its host")
@@ -168,7 +168,7 @@ def check_merged_files(client: Client, stack: str, services: Iterable[Json]) -> 
         return []
     state = State(
         stack,
-        MERGE_LEVEL,
+        levels.MERGED_FOLDERS,
         volumes=list_managed_volumes(client),
         tasks=client.get("/tasks", filters=make_stack_filter(stack)),
     )

@@ -15,10 +15,10 @@ from ...api.answers import Json
 from ...resources.patch import read
 from ...resources.stack import NAMESPACE
 from ...resources.volumes import LABEL, MANAGED
+from ...rules import levels
 from ...rules.findings import Finding
 from ...rules.folders import SCRATCH, clean_path, list_scratch
 from ..changes import UNMOUNTED
-from ..state import LEVEL
 
 FOLDER = "swarm.volumes.folder"
 _SLOT = "{{.Task.Slot}}"
@@ -71,7 +71,7 @@ class Folders:
             return "it is global; mount a named volume there"
         if any("{{" in path for path in self.paths):
             return "the path is a template; mount a named volume there"
-        if level < LEVEL:
+        if level < levels.KEPT_FOLDERS:
             return "some hosts run an older release; upgrade them first"
         if self.replicas > 1 and not self.kept and not is_managed:
             return f"it has several replicas; to give each a volume, label it {LABEL}={MANAGED}"

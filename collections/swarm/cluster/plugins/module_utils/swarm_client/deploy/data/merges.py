@@ -15,6 +15,7 @@ from pathlib import PurePosixPath
 from urllib.parse import quote, unquote_to_bytes, urlencode
 
 from ...api.answers import Json
+from ...rules import levels
 from ...rules.findings import Finding, Kind, Severity
 from ...rules.folders import clean_path
 from ..changes import NO_DATA, Plan
@@ -24,7 +25,6 @@ from ..state import FILES, NO_FILES, Donor, State, VolumeFiles, list_mounts, nam
 from .kept_folders import FOLDER
 from .project_folders import (
     CONTENT,
-    MERGE_LEVEL,
     MERGED,
     MOST_NAMED,
     ORDER,
@@ -48,7 +48,7 @@ def choose_donors(desired: Desired, state: State, written: Mapping[str, list[str
     found: dict[str, Donor] = {}
     existing = {volume["Name"] for volume in state.volumes if volume["NodeID"]}
     for folder in (it for it in desired.folders if it["volume"] and it["volume"] not in existing):
-        candidates = list(_list_candidates(folder, desired, state)) if state.level >= MERGE_LEVEL else []
+        candidates = list(_list_candidates(folder, desired, state)) if state.level >= levels.MERGED_FOLDERS else []
         if candidates:
             taken = {it.service: it.task for it in found.values()}  # an update begins with one task
             usable = [it for it in candidates if taken.get(it.service, it.task) == it.task]
@@ -125,7 +125,7 @@ def complete_mount(short: str, mount: Json, state: State, options: Options) -> J
     if files.donor and (files.donor.service, clean_path(files.donor.target)) == (short, clean_path(mount["target"])):
         labels[FOLDER] = clean_path(mount["target"])
     digest = labels.pop(FILES, "")
-    if digest and state.level >= MERGE_LEVEL:
+    if digest and state.level >= levels.MERGED_FOLDERS:
         labels[FILES] = NO_FILES if digest == NO_FILES else _make_image_reference(digest, state)
     if files.is_due:
         labels[ORDER] = format_order(files, _select_choices(labels[PATH], options) if files.conflicts else [])

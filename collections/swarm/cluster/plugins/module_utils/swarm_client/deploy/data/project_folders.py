@@ -15,10 +15,11 @@ from collections.abc import Collection, Iterator
 
 from ...api.answers import Json
 from ...resources.patch import read
+from ...rules import levels
 from ...rules.findings import Finding
 from ..changes import INVALID, LOW_LEVEL, UNMOUNTED, Plan
 from ..desired import Desired, ProjectFolder
-from ..state import FILES, LEVEL, NO_FILES, State, list_mounts
+from ..state import FILES, NO_FILES, State, list_mounts
 from .kept_folders import describe_unused_volume
 
 MERGED, DATA, CONTENT = "merged", "data", "content"
@@ -30,7 +31,6 @@ PATH, OWNER = "swarm.volumes.path", "swarm.volumes.owner"
 """On a mount: the folder in the project, and the UID:GID:MODE that it begins with."""
 ORDER = "swarm.volumes.files.order"
 """On the mount of a merged folder, beside FILES."""
-MERGE_LEVEL = 5
 MOST_NAMED = 8  # paths in one note
 
 
@@ -102,13 +102,13 @@ def review_folders(desired: Desired, state: State, plan: Plan) -> None:
     deployed, volumes = find_deployed_kinds(state), {volume["Name"] for volume in state.volumes}
     for folder in desired.folders:
         path, place, was = format_folder(folder["path"]), folder["place"], deployed.get(folder["path"], folder["kind"])
-        if state.level < LEVEL:
-            fact = f"{place}: {path} needs feature level {LEVEL}; upgrade all hosts first"
+        if state.level < levels.KEPT_FOLDERS:
+            fact = f"{place}: {path} needs feature level {levels.KEPT_FOLDERS}; upgrade all hosts first"
             plan.findings.append(Finding(LOW_LEVEL, path, fact))
-        elif state.manager and state.level < MERGE_LEVEL and folder["listing"]:
+        elif state.manager and state.level < levels.MERGED_FOLDERS and folder["listing"]:
             fact = (
-                f"{place}: {path} has files and is writable, which needs feature level {MERGE_LEVEL}. Upgrade all "
-                f"hosts, add :ro, or name it in the label swarm.volumes.{DATA} or swarm.volumes.{CONTENT}."
+                f"{place}: {path} has files and is writable, which needs feature level {levels.MERGED_FOLDERS}. "
+                f"Upgrade all hosts, add :ro, or name it in the label swarm.volumes.{DATA} or swarm.volumes.{CONTENT}."
             )
             plan.findings.append(Finding(LOW_LEVEL, path, fact))
         elif (was == CONTENT) != (folder["kind"] == CONTENT) and folder["writers"] and not folder["labelled"]:

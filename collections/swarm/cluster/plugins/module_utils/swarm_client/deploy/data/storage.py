@@ -19,7 +19,7 @@ from .kept_folders import Folders
 from .project_folders import is_data
 
 UNMANAGED = Kind("unmanaged", Severity.WARNING, "the service", "The cluster does not keep its data with its tasks.")
-BESIDE, BESIDE_LEVEL = "swarm.volumes.beside", 7
+BESIDE = "swarm.volumes.beside"
 ON_HOST = "node.hostname=="
 
 

@@ -19,8 +19,9 @@ from urllib.parse import quote
 
 from ...api.client import Client
 from ...api.errors import ApiError, ClientError, parse_refusal
-from ...api.levels import V0_7, lacks_call
+from ...api.levels import lacks_call
 from ...resources import image_copies
+from ...rules import levels
 
 POLL = 0.2  # seconds
 CHUNK = 1 << 16  # bytes
@@ -41,7 +42,7 @@ def _connect_agent(manager: str, node: str) -> socket.socket:
             if response.status != 101:
                 refusal = parse_refusal("", response.status, response.read())
                 with contextlib.suppress(ClientError):  # the refusal matters
-                    if lacks_call(Client(manager), refusal, V0_7):
+                    if lacks_call(Client(manager), refusal, levels.BUILDER):
                         raise OSError("the manager's agent is older than 0.7; upgrade the cluster")
                 raise OSError(refusal.reason)
         stack.pop_all()

@@ -8,8 +8,9 @@ import re
 from ...api.answers import Json
 from ...api.client import Client
 from ...api.errors import ApiError, ClientError
-from ...api.levels import V0_7, lacks_call
+from ...api.levels import lacks_call
 from ...resources.patch import labels_of, read
+from ...rules import levels
 from ...rules.remedies import Action
 from .images import Builder, BuildFailed
 
@@ -50,7 +51,7 @@ def _apply_limit(client: Client, path: str, size: str) -> Json:
     try:
         return dict(client.post(path, {"Memory": size}))
     except ApiError as error:
-        if lacks_call(client, error, V0_7, on_any_host=True):
+        if lacks_call(client, error, levels.BUILD_LIMITS, on_any_host=True):
             return {"Problem": "its agent or the manager's is older than 0.7"}
         if not error.is_absence:
             raise

@@ -8,12 +8,13 @@ from ...api.client import Client
 from ...resources import image_copies
 from ...resources.patch import read
 from ...resources.service import IMAGE, Services
+from ...rules import levels
 from ...rules.findings import Finding
 from ...rules.remedies import Action
 from .. import progress
 from ..changes import NO_IMAGE, Plan
 from ..desired import Desired
-from ..state import LEVEL, State
+from ..state import State
 from .images import is_available
 
 
@@ -28,7 +29,7 @@ def find_imageless(client: Client, desired: Desired, state: State) -> frozenset[
         if given.get("replicas") != 0
         if (service := state.find_service(short)) and service["ID"] not in running and not desired.steps[short]["build"]
     }
-    if not idle or state.level < LEVEL:
+    if not idle or state.level < levels.IMAGE_COPIES:
         return frozenset()
     lost = image_copies.find_lost(client, state.stack, idle.values())
     return frozenset(short for short, image in idle.items() if image in lost)

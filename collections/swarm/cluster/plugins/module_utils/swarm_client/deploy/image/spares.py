@@ -11,7 +11,8 @@ from ...api.errors import ClientError
 from ...api.polling import Tell, ignore
 from ...api.waits import PATIENCE
 from ...resources import image_copies
-from ..state import LEVEL, State
+from ...rules import levels
+from ..state import State
 
 
 def await_spares(
@@ -19,7 +20,7 @@ def await_spares(
 ) -> list[str]:
     """Wait for the spare copies, and return warnings about impossible ones. `built`: the ids of this run's builds.
     Raises ClientError if a copy is still under way after `timeout` seconds."""
-    if state.level < LEVEL:
+    if state.level < levels.IMAGE_COPIES:
         return (
             ["built images may be on one host only; upgrade all hosts, so that two hosts keep each image"]
             if built

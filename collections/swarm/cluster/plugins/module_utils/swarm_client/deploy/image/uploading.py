@@ -9,8 +9,9 @@ from typing import IO
 
 from ...api.client import PIECE, Client
 from ...api.errors import ApiError, ClientError, NoAnswer
-from ...api.levels import V0_7, lacks_call
+from ...api.levels import lacks_call
 from ...api.polling import retry_request
+from ...rules import levels
 
 LOAD_SECONDS = 1800  # for the manager's engine, after the last byte
 REMOVAL_SECONDS = 15  # an engine's list of images can fail with 404 while it removes one
@@ -23,7 +24,7 @@ def count_present_layers(client: Client, stack: str, diff_ids: Sequence[str]) ->
         try:
             return int(client.post("/swarm-agent/v1/images/layers", {"Stack": stack, "Layers": diff_ids})["Present"])
         except ApiError as error:
-            if lacks_call(client, error, V0_7):
+            if lacks_call(client, error, levels.LAYER_UPLOADS):
                 raise ClientError(
                     "image uploads need agent release 0.7 or later on the manager; upgrade the cluster"
                 ) from None

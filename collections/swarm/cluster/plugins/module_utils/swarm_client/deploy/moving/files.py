@@ -16,7 +16,8 @@ from urllib.parse import urlencode
 from ...api.answers import Json
 from ...api.client import Client, join_path
 from ...api.errors import ApiError
-from ...api.levels import V0_10, lacks_call
+from ...api.levels import lacks_call
+from ...rules import levels
 from ...rules.file_owners import narrow_by_folders
 from ...rules.folders import is_inside
 from .project import SECRETS, Container, Files, Permissions, name_source
@@ -94,7 +95,7 @@ def _read_mount(client: Client, stack: str, container: Container, mount: Json) -
     try:
         packed = _download(client.stream("POST", f"/swarm-agent/v1/originals/{stack}/read", source=name_source(mount)))
     except ApiError as error:
-        raise _Unreadable(reason if lacks_call(client, error, V0_10) else error.reason) from None
+        raise _Unreadable(reason if lacks_call(client, error, levels.ORIGINAL_READS) else error.reason) from None
     return _unpack_archive(packed, target)
 
 

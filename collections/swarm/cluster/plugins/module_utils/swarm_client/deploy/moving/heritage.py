@@ -9,8 +9,8 @@ from collections.abc import Iterator
 from ...api.answers import Json
 from ...resources.patch import read
 from ...resources.service_values import mode_of
+from ...rules import levels
 from ...rules.findings import Finding
-from ...rules.programs import NOTES_LEVEL
 from ..changes import LOW_LEVEL, Plan
 from ..state import FileOwner, State
 from .mounts import find_slot, find_successors
@@ -55,7 +55,7 @@ def _list_written(container: Container, project: Project, plan: Plan) -> list[st
 
 def warn_of_new_names(state: State, project: Project, plan: Plan) -> Iterator[Finding]:
     """Yield a warning for each service that an older agent would give another host name."""
-    for entry in list_host_names(project, plan) if state.level < NOTES_LEVEL else ():
+    for entry in list_host_names(project, plan) if state.level < levels.DATA_NOTES else ():
         fact = f"service {entry['Service']} may get a new host name, and RabbitMQ, for example, would then start empty"
         remedy = f"Upgrade all hosts first, or write `hostname: {entry['Hostname']}`."
         yield Finding(LOW_LEVEL, f"{entry['Service']}.hostname", fact, remedy).to_warning()

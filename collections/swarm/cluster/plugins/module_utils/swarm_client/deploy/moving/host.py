@@ -11,9 +11,10 @@ from dataclasses import replace
 from ...api.answers import Json
 from ...api.client import Client
 from ...api.errors import ApiError, parse_refusal
-from ...api.levels import V0_10, lacks_call
+from ...api.levels import lacks_call
 from ...api.polling import PATIENCE, poll
 from ...resources.patch import read
+from ...rules import levels
 from ..image.images import query_each
 from .files import add_files
 from .project import PROJECT, Container, Files, Project, group_by_start
@@ -101,7 +102,7 @@ class ComposeHost:
         try:
             return self.call_original(action, name, source)
         except ApiError as error:
-            if not lacks_call(self._client, error, V0_10):
+            if not lacks_call(self._client, error, levels.ORIGINAL_READS):
                 raise
             return {}
 
@@ -110,7 +111,7 @@ class ComposeHost:
         try:
             self._client.post("/swarm-agent/v1/host-names", names)
         except ApiError as error:
-            if not lacks_call(self._client, error, V0_10):
+            if not lacks_call(self._client, error, levels.DATA_NOTES):
                 raise
 
     def stop_containers(self, project: Project) -> None:

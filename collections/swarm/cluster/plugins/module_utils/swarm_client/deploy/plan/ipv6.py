@@ -11,7 +11,8 @@ from collections.abc import Iterator
 from ...api.answers import Json
 from ...resources.patch import labels_of, read
 from ...resources.publications import list_port_addresses
-from ...rules.ipv6_ports import LABEL, LEVEL, MAX_PORTS, PROTOCOLS, YES, format_port
+from ...rules import levels
+from ...rules.ipv6_ports import LABEL, MAX_PORTS, PROTOCOLS, YES, format_port
 from ...rules.words import join_names
 from ..changes import Plan
 from ..desired import Desired
@@ -20,7 +21,7 @@ from ..state import State
 
 def choose_ipv6_label(short: str, spec: Json, desired: Desired, state: State) -> dict[str, str]:
     """Return the label that a service gets besides those of its file. `spec` is its planned spec without that."""
-    if state.level < LEVEL or LABEL in labels_of(spec):
+    if state.level < levels.IPV6_PORTS or LABEL in labels_of(spec):
         return {}
     former = state.find_last_spec(short) or {}
     had_ports, had_ipv6 = _list_open_ports(former), _list_ipv6_ports(former)
@@ -61,10 +62,11 @@ def describe_ipv4_services(desired: Desired, state: State, plan: Plan) -> Iterat
         ports = _list_ipv6_ports(change.spec)
         if len(ports) > MAX_PORTS:
             yield f"At most {MAX_PORTS} ports of {short} answer over IPv6. Publish large ranges with mode: host."
-        is_undecided = LABEL not in desired.services[short]["labels"] and (state.level >= LEVEL or not change.current)
+        may_label = state.level >= levels.IPV6_PORTS or not change.current
+        is_undecided = may_label and LABEL not in desired.services[short]["labels"]
         if is_undecided and _list_compose_ports(short, change.spec, desired) - ports:
             lacking.append(short)
     if lacking and state.manager:
-        step = "add" if state.level >= LEVEL else "upgrade all hosts, and add"
+        step = "add" if state.level >= levels.IPV6_PORTS else "upgrade all hosts, and add"
         fact = f"Ports of {join_names(lacking)} answer only over IPv4"
         yield f'{fact}. For IPv6 too, {step} the label {LABEL}: "true".'

@@ -17,6 +17,7 @@ from ...resources.stack_successors import (
     is_in_the_way,
     shares_data,
 )
+from ...rules import levels
 from ...rules.findings import Finding, Kind, Severity
 from ...rules.job_labels import CRON, ON_DEMAND
 from ...rules.label_rules import Place
@@ -27,7 +28,7 @@ from ..data import backup_plans, gaps, kept_folders, merges, project_folders, st
 from ..data.kept_folders import Folders
 from ..desired import Desired, Options
 from ..graphs import Needs, add_waits, sort_needs
-from ..state import LEVEL, Image, State, list_mounts
+from ..state import Image, State, list_mounts
 from ..traffic import guards, public_ports, route_moves
 from . import hosts, ipv6, last_steps
 from .objects import plan_objects, plan_removals
@@ -100,7 +101,7 @@ def _plan_project(desired: Desired, state: State, options: Options) -> Plan:
     _explain_restarts(desired, state, plan)
     plan.notes += public_ports.describe_opened_ports(state, plan)
     plan.notes += ipv6.describe_ipv4_services(desired, state, plan)
-    if state.level < LEVEL and any(step["links"] for step in desired.steps.values()):
+    if state.level < levels.COMPOSE_TASKS and any(step["links"] for step in desired.steps.values()):
         plan.warn(LOW_LEVEL, LINKS_LABEL, "all services see the aliases under links until all hosts are upgraded")
     return plan
 
@@ -111,7 +112,7 @@ def check_label_levels(desired: Desired, state: State, plan: Plan) -> Iterator[F
         present = labels_of(state.find_spec(short) or {})
         for name, value in labels_of(change.spec).items():
             label = TABLE.find(name, Place.SERVICE)
-            if label and present.get(name) != value and label.find_level(value) > max(state.level, 1):
+            if label and present.get(name) != value and label.find_level(value) > max(state.level, levels.ANY):
                 text = f"the label {name} needs feature level {label.find_level(value)}; upgrade all hosts first"
                 yield Finding(LOW_LEVEL, name, desired.prefix_place(short, "Labels", text))
 
@@ -150,7 +151,7 @@ def _plan_storage(desired: Desired, state: State, untouched: set[str], plan: Pla
         storage.User.from_service(it, whole.to_full_name(it), whole.services[it], step, state.find_spec(it))
         for it, step in whole.steps.items()
     ]
-    owners = {it["Name"]: it["Hostname"] for it in state.volumes} if state.level >= volumes.LEVEL else None
+    owners = {it["Name"]: it["Hostname"] for it in state.volumes} if state.level >= levels.VOLUMES else None
     if owners is None and any(user.volumes for user in users):
         fact = "volumes are not managed until all hosts are upgraded, so their services stay on one host"
         plan.warn(LOW_LEVEL, volumes.LABEL, fact)
@@ -181,7 +182,7 @@ def _plan_storage(desired: Desired, state: State, untouched: set[str], plan: Pla
     }
     for short, label in decision.labels.items():
         found[short]["labels"] = {**found[short]["labels"], volumes.LABEL: label}
-    companions = storage.list_companions(all_managed, owners or {}) if state.level >= storage.BESIDE_LEVEL else {}
+    companions = storage.list_companions(all_managed, owners or {}) if state.level >= levels.COMPANION_VOLUMES else {}
     for short, params in found.items():
         present = read(specs.get(short), "Labels") or {}  # it stays, or the next deployment would change the service
         if beside := companions.get(short) or present.get(storage.BESIDE):

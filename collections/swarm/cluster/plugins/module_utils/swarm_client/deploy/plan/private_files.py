@@ -12,7 +12,8 @@ from urllib.parse import quote, unquote
 
 from ...api.answers import Json
 from ...resources.patch import labels_of, read
-from ...rules.file_owners import LEVEL, OWNERS, PRIVATE
+from ...rules import levels
+from ...rules.file_owners import OWNERS, PRIVATE
 from ...rules.folders import clean_path
 from ...rules.words import join_names
 from ..changes import Plan
@@ -38,7 +39,7 @@ def apply_file_owners(short: str, given: Json, state: State, plan: Plan) -> Json
             is_moved = target in moved and _has_defaults(entry)
             if choice is False or not (is_moved or (private and (private["is_deliberate"] or choice))):
                 pass
-            elif state.level < LEVEL or (target in settled and not is_moved):
+            elif state.level < levels.PRIVATE_FILES or (target in settled and not is_moved):
                 left_open.append(target)
             elif is_moved:
                 uid, gid, mode = kept[target] = moved[target]
@@ -49,7 +50,7 @@ def apply_file_owners(short: str, given: Json, state: State, plan: Plan) -> Json
     if kept:
         found["labels"] = {**given["labels"], OWNERS: _format_owners(kept)}
     if left_open:
-        remedy = "upgrade all hosts, and label" if state.level < LEVEL else "label"
+        remedy = "upgrade all hosts, and label" if state.level < levels.PRIVATE_FILES else "label"
         plan.notes.append(
             f"Every user in {short} can read {join_names(left_open)}, unlike on this machine. To change that, "
             f"{remedy} the service {PRIVATE}=true; false hides this note."

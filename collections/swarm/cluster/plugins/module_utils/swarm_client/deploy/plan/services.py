@@ -9,13 +9,14 @@ from ...resources.registry_logins import LOGIN_LABEL
 from ...resources.service import IMAGE, PLATFORMS, REFERENCES, force, reference_to, service_plan, stays_on_registry
 from ...resources.service_values import image_name
 from ...resources.stack import PAUSED, full_params
+from ...rules import levels
 from ...rules.job_labels import CRON, ON_DEMAND
-from ...rules.programs import AWAITED, NOTES_LEVEL
+from ...rules.programs import AWAITED
 from ...rules.values import SECOND
 from .. import progress
 from ..changes import DeclareService, Repeat
 from ..desired import COMPOSE_LABEL, Desired
-from ..state import BUILDS, LEVEL, Image, State
+from ..state import BUILDS, Image, State
 from . import reruns
 from .ipv6 import choose_ipv6_label
 from .objects import Names
@@ -49,7 +50,7 @@ def plan_service(
         and not _plan_spec(name, params, current, state.images[short]).changed
     ):
         return None
-    if state.level >= LEVEL:
+    if state.level >= levels.COMPOSE_TASKS:
         params["labels"].setdefault(COMPOSE_LABEL, "true")
     if params["mode"].endswith("-job"):
         return _declare_service(short, params, repeat, state, is_old_job)
@@ -61,7 +62,7 @@ def plan_service(
         return _declare_with_monitor(short, labelled, repeat, state)
 
     conditions = {step["after"].get(short) for step in (desired.whole or desired).steps.values()}
-    is_awaited = "healthy" in conditions and state.level >= NOTES_LEVEL
+    is_awaited = "healthy" in conditions and state.level >= levels.DATA_NOTES
     change = declare(AWAITED in present)  # that label alone changes no service
     return declare(is_awaited) if change and is_awaited != (AWAITED in present) else change
 
@@ -143,7 +144,7 @@ def _add_links(short: str, params: Json, desired: Desired, state: State) -> None
     its removal would restart the service."""
     links = [link for step in (desired.whole or desired).steps.values() for link in step["links"].items()]
     aliases = [alias for alias, target in links if target == short]
-    if state.level >= LEVEL:
+    if state.level >= levels.COMPOSE_TASKS:
         joined = read(state.find_spec(short), "TaskTemplate.Networks") or []
         kept = {alias for it in joined for alias in it.get("Aliases") or []} - {a for a, it in links if it != short}
         aliases = [alias for alias in aliases if alias in kept]
@@ -180,6 +181,7 @@ def find_repeat_reason(service: Json, state: State) -> Repeat | None:
     if set(ended) - {"complete"}:
         return Repeat.FAILED
     # Older agents would roll an update back if its task exits, so there only a clear case counts.
-    if ended and (progress.is_server(service) or (state.level >= LEVEL and not progress.runs_once(service))):
+    may_have_stopped = ended and state.level >= levels.COMPOSE_TASKS and not progress.runs_once(service)
+    if may_have_stopped or (ended and progress.is_server(service)):
         return Repeat.STOPPED
     return Repeat.PAUSED if not ended and read(service, "UpdateStatus.State") in PAUSED else None

@@ -14,10 +14,10 @@ from ...api.polling import poll, retry_request
 from ...resources import history
 from ...resources.patch import labels_of
 from ...resources.routes import HOST_LABEL
+from ...rules import levels
 from ..progress import FAILED, READY, WORKING, Status
 from ..state import State
 
-LEVEL = 7
 POLL = 0.05  # seconds
 RECOVERY_SECONDS = 45
 _RECOVERIES = {
@@ -70,7 +70,7 @@ class SiteCheck:
 def begin_site_check(client: Client, state: State, entry_id: str) -> SiteCheck | None:
     """Return the check with its baseline; None without a site or a history. Call this before the first change."""
     has_site = any(HOST_LABEL in labels_of(service) for service in state.services.values())
-    if not has_site or not entry_id or state.level < LEVEL:
+    if not has_site or not entry_id or state.level < levels.SITE_CHECKS:
         return None
     check = SiteCheck(client, entry_id)
     check.record_baseline()

@@ -12,6 +12,7 @@ from ...api.answers import Json
 from ...resources.patch import labels_of
 from ...resources.routes import HOST_LABEL, split_label
 from ...resources.stack_successors import is_in_the_way
+from ...rules import levels
 from ...rules.findings import Finding, Kind, Severity
 from ..changes import LOW_LEVEL, DeclareService, Plan
 from ..state import State
@@ -23,8 +24,6 @@ OPEN = Kind(
     "A rollback would remove a route's guard, or open a database's port. A deployment only warns.",
     flag="allow_older",
 )
-LEVEL = 5
-"""The feature level at which guards cover stripped paths, and managers check a plan for ways around them."""
 _KINDS = ("swarm.http.allow", "swarm.http.basic_auth", "swarm.http.forward_auth")
 
 Guards = dict[str, str]
@@ -44,7 +43,7 @@ def check_guards(plan: Plan) -> Iterator[Finding]:
 
 def warn_of_older_agents(state: State, plan: Plan) -> list[Finding]:
     """Return the warnings about the stack's guards while some hosts run an older release."""
-    if not state.manager or state.level >= LEVEL:
+    if not state.manager or state.level >= levels.STRIPPED_GUARDS:
         return []
     specs = {name: service["Spec"] for name, service in state.services.items()}
     specs |= {change.name: change.spec for change in plan.services.values()}

@@ -15,6 +15,7 @@ from ...api.answers import Json
 from ...resources.patch import labels_of
 from ...resources.routes import read_route_claims
 from ...resources.stack_successors import frees_claim, is_in_the_way
+from ...rules import levels
 from ...rules.findings import Kind, Severity
 from ..changes import DeclareService, Plan, Remove
 from ..graphs import Needs, add_waits, sort_needs
@@ -23,10 +24,6 @@ from ..state import State
 from .guards import OPEN, build_guard_table, find_guards, get_present_spec
 
 UNROUTED = Kind("unrouted", Severity.WARNING, "the host name", "The routers stop serving a host name.")
-LEVEL = 5
-"""The feature level at which two services of a stack may claim one route."""
-TAKEOVER_LEVEL = 7
-"""The level at which the taker's check decides who gets the requests. Below it, only guarded paths are shared."""
 
 
 class _Giver(NamedTuple):
@@ -47,7 +44,7 @@ def review_route_moves(wanted: Needs | None, state: State, plan: Plan) -> None:
         taker = plan.services[short]
         moving = _list_moving_addresses(giver, taker) if giver.name != taker.name else []
         taken = (_read_claims(giver.before) - _read_claims(giver.after)) & _read_claims(taker.spec)
-        should_lead = moving or (taken and state.level >= TAKEOVER_LEVEL)
+        should_lead = moving or (taken and state.level >= levels.ROUTE_TAKEOVER)
         if should_lead and wanted is not None and _let_taker_go_first(giver, taker, wanted, state, plan):
             continue
         for host, path in moving:
@@ -86,7 +83,8 @@ def _let_taker_go_first(giver: _Giver, taker: DeclareService, wanted: Needs, sta
     """Reorder the plan so that the taker starts first. Return whether that is possible."""
     short = state.to_short_name(giver.name)
     is_shared = not _read_claims(giver.before).isdisjoint(_read_claims(taker.spec))
-    if short in wanted[taker.short] or _frees_more(giver, taker.spec) or (is_shared and state.level < LEVEL):
+    cannot_share = is_shared and state.level < levels.SHARED_ROUTES
+    if short in wanted[taker.short] or _frees_more(giver, taker.spec) or cannot_share:
         return False
     if giver.after:
         freed = {name: it for name, it in plan.needs[taker.short].items() if name != short}
@@ -96,7 +94,8 @@ def _let_taker_go_first(giver: _Giver, taker: DeclareService, wanted: Needs, sta
     for position, change in enumerate(plan.changes):
         if isinstance(change, Remove) and change.kind == "service" and change.name == giver.name:
             others = tuple(other for other in change.successors if other != taker.short)
-            if any(state.level < TAKEOVER_LEVEL or _frees_more(giver, plan.services[other].spec) for other in others):
+            is_old = state.level < levels.ROUTE_TAKEOVER
+            if any(is_old or _frees_more(giver, plan.services[other].spec) for other in others):
                 return False  # it must end before another successor starts
             plan.changes[position] = replace(change, successors=others)
     plan.changes = [replace(taker, shares_routes=True) if is_shared and it is taker else it for it in plan.changes]

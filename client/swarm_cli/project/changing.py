@@ -13,6 +13,7 @@ from swarm_client.api.reading import Access
 from swarm_client.deploy.changes import Change, Plan
 from swarm_client.deploy.data import writes
 from swarm_client.deploy.deployed import read_deployed
+from swarm_client.deploy.deployment import Outcome
 from swarm_client.deploy.desired import Options
 from swarm_client.deploy.retreat import Move, Retreat
 from swarm_client.deploy.reviewing import settle_findings
@@ -20,7 +21,6 @@ from swarm_client.deploy.rollout.applying import Applier
 from swarm_client.deploy.rollout.lock import hold_lock, identify_user
 from swarm_client.deploy.rollout.rolling import Rollout
 from swarm_client.deploy.rollout.site import begin_site_check
-from swarm_client.deploy.run import Outcome
 from swarm_client.resources.history import Recorder
 from swarm_client.resources.kills import KillWatch
 from swarm_client.resources.origins import Origin

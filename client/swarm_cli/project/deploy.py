@@ -12,12 +12,13 @@ from swarm_cli.output import Output
 from swarm_cli.questions import read_consent
 from swarm_cli.session import Session
 from swarm_client.compose.nodes import Findings
+from swarm_client.deploy import run
 from swarm_client.deploy.changes import Plan
 from swarm_client.deploy.data.backup_plans import describe_backup
+from swarm_client.deploy.deployment import Deployment, Outcome
 from swarm_client.deploy.desired import Desired, assemble_options
 from swarm_client.deploy.plan.selection import select_services
 from swarm_client.deploy.progress import Status
-from swarm_client.deploy.run import Deployment, Outcome
 from swarm_client.project.building import Building
 from swarm_client.project.loss_news import LossNews
 from swarm_client.project.plan_text import (
@@ -110,16 +111,16 @@ def _deploy(session: Session, options: argparse.Namespace, output: Output, repor
     desired = select_services(desired, options.services, options.no_deps, options.prune)
     report.stack, report.commit = desired.name, origin.commit
     settings = building.start(desired, assemble_options(vars(options), desired, origin))
-    deployment = Deployment(session.client, desired, settings, consent)
-    outcome = report.outcome = deployment.outcome
+    outcome = report.outcome = Outcome()
     losses = LossNews(session.client, desired.name, outcome.warnings)
     terminal = _Terminal(output, session.manager, desired, building, origin, outcome, losses)
+    deployment = Deployment(session.client, desired, settings, consent, terminal, output.line, outcome)
     try:
         if options.dry_run:
-            terminal.print_plan(deployment.preview())
+            terminal.print_plan(run.plan_dry_run(deployment))
             output.diff(format_unread_images(outcome.plan.unread))
             return
-        deployment.run(terminal, output.line)
+        run.deploy(deployment)
     finally:
         report.planned = terminal.plans[0].changes if terminal.plans else []
         for backup in outcome.backups:  # also after a failed migration

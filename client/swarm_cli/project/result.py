@@ -11,8 +11,8 @@ from swarm_cli.output import Output
 from swarm_client.api.answers import Json
 from swarm_client.deploy import changes
 from swarm_client.deploy.data.project_folders import format_folder
+from swarm_client.deploy.deployment import Outcome
 from swarm_client.deploy.plan.restarts import predict_restart
-from swarm_client.deploy.run import Outcome
 from swarm_client.project.plan_text import diff_variables
 
 

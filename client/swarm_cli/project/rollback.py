@@ -22,6 +22,7 @@ from swarm_client.deploy.desired import prefix_service
 from swarm_client.deploy.image.images import find_built_services, is_available
 from swarm_client.deploy.image.spares import await_spares
 from swarm_client.deploy.kept import as_deployed
+from swarm_client.deploy.phases.confirming import await_urls
 from swarm_client.deploy.plan.staying import find_staying
 from swarm_client.deploy.reading import add_survey
 from swarm_client.deploy.retreat import Move, Retreat, describe_forward
@@ -30,7 +31,6 @@ from swarm_client.deploy.rollback import choose_deployment, find_newer_jobs
 from swarm_client.deploy.rollout.fetching import pull_to_manager
 from swarm_client.deploy.rollout.lock import identify_user
 from swarm_client.deploy.rollout.running_jobs import describe_running_jobs
-from swarm_client.deploy.run import await_urls
 from swarm_client.deploy.state import State, list_folder_images
 from swarm_client.project.inputs import identify_checkout
 from swarm_client.project.plan_text import format_addresses, format_plan

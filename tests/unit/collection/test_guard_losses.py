@@ -8,7 +8,8 @@ import pytest
 from swarm_agent.manager.control.routes import route_owner
 from swarm_agent.model import levels
 from swarm_client.api.errors import ClientError
-from swarm_client.deploy import reviewing, run
+from swarm_client.deploy import reviewing
+from swarm_client.deploy.phases import confirming
 from swarm_client.deploy.progress import FAILED, READY, Status, Watch
 from swarm_client.deploy.traffic import guards
 from swarm_client.resources import volumes
@@ -128,8 +129,8 @@ async def test_a_moving_path_never_lacks_its_guard(upgraded, project, command, m
         holders.append(getattr(route_owner(upgraded.store.view(), "a.test", "/admin"), "spec", None))
 
     monkeypatch.setattr(Watch, "compute_status", status)
-    monkeypatch.setattr(run, "SETTLE_SECONDS", 0)
-    monkeypatch.setattr(run, "await_spares", lambda *_: [])  # no leader copies images here
+    monkeypatch.setattr(confirming, "SETTLE_SECONDS", 0)
+    monkeypatch.setattr(confirming, "await_spares", lambda *_: [])  # no leader copies images here
     write_move(project, False)
     await command()
     holders = []
@@ -184,8 +185,8 @@ async def test_a_renamed_service_keeps_its_route_unless_it_shares_a_port(
     upgraded, project, command, monkeypatch, shared
 ):
     monkeypatch.setattr(Watch, "compute_status", lambda *_: Status(READY, ""))
-    monkeypatch.setattr(run, "SETTLE_SECONDS", 0)
-    monkeypatch.setattr(run, "await_spares", lambda *_: [])
+    monkeypatch.setattr(confirming, "SETTLE_SECONDS", 0)
+    monkeypatch.setattr(confirming, "await_spares", lambda *_: [])
     text = OPEN.replace("image:", f"{shared}image:")
     (project / "compose.yaml").write_text(text)
     await command()

@@ -68,7 +68,7 @@ def shop(upgraded, tmp_path, monkeypatch, capsys):
     monkeypatch.chdir(tmp_path / "shop")
     monkeypatch.setenv("DOCKER_CONFIG", str(tmp_path))
     monkeypatch.setattr(Watch, "compute_status", lambda *_: Status(READY, ""))
-    monkeypatch.setattr("swarm_client.deploy.run.SETTLE_SECONDS", 0)
+    monkeypatch.setattr("swarm_client.deploy.phases.confirming.SETTLE_SECONDS", 0)
     monkeypatch.setattr(safety, "_state", lambda *_: (safety.CopyState.SAFE, ""))
     monkeypatch.setattr(rollback, "is_available", lambda _client, image: image != "web:lost")
     return Shop(upgraded, tmp_path / "shop", capsys)
@@ -274,7 +274,7 @@ async def test_a_rollback_waits_until_the_routers_have_its_routes(shop, monkeypa
         await shop.deploy(version, labels={"swarm.http.host": "shop.test", "swarm.http.port": "80"})
     route = {"ServiceName": "shop_web", "Host": "shop.test", "Path": "", "Warnings": []}
     answers = [{**route, "State": "pending", "Problems": ["old guards"]}, {**route, "State": "ready", "Problems": []}]
-    module = "swarm_client.deploy.run"
+    module = "swarm_client.deploy.phases.confirming"
     monkeypatch.setattr(f"{module}.SETTLE_SECONDS", 20)
     monkeypatch.setattr(f"{module}.read_routes", lambda _client: {"Routes": [answers.pop(0)]})
     assert "old guards" not in await shop("rollback --yes") and not answers

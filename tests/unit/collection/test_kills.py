@@ -11,9 +11,10 @@ from swarm_agent.model.specs import ContainerSpec, TaskSpec
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import SECOND
 from swarm_client.api.client import Client
+from swarm_client.deploy.deployment import Deployment
 from swarm_client.deploy.desired import Desired, Options
 from swarm_client.deploy.rollout.applying import Applier
-from swarm_client.deploy.run import Deployment
+from swarm_client.deploy.stack_files import remove_stack
 from swarm_client.rules.findings import Consent
 
 from .test_history import shop  # noqa: F401
@@ -62,8 +63,9 @@ async def test_each_command_names_the_service_once(shop, monkeypatch, command):
 async def test_the_removal_of_a_stack_by_its_module_names_the_service(shop, monkeypatch):
     await shop.deploy(1)
     stop_a_task_with_the_next_change(shop, monkeypatch)
-    removal = Deployment(Client(str(shop.door.path)), Desired("shop", stack_file=True), Options(prune=True), Consent())
-    await asyncio.to_thread(removal.remove_stack, Mock())
+    nothing = Desired("shop", stack_file=True)
+    removal = Deployment(Client(str(shop.door.path)), nothing, Options(prune=True), Consent(), Mock())
+    await asyncio.to_thread(remove_stack, removal)
     assert "a task of shop_web was killed" in "".join(removal.outcome.warnings)
 
 

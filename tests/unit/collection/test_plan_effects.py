@@ -111,7 +111,7 @@ async def test_the_last_look_decides_the_history_and_a_late_spare_does_not(shop,
         raise ClientError("too late")
 
     shop.write(1)
-    monkeypatch.setattr("swarm_client.deploy.run.await_spares", fail)
+    monkeypatch.setattr("swarm_client.deploy.phases.confirming.await_spares", fail)
     await shop("deploy", code=1)
     shop.write(2)
     monkeypatch.setattr(Rollout, "confirm_services", fail)

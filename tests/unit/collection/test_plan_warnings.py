@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from swarm_client.deploy import run
+from swarm_client.deploy.phases import confirming
 from tests.unit.collection.test_deploy import command, project, stack
 
 __all__ = ["command", "project", "stack"]
@@ -33,7 +33,7 @@ def write(upgraded, project):
 
 @pytest.mark.parametrize("arguments", [["--dry-run"], ["--timeout=3"]])
 async def test_the_command_shows_each_warning_once(write, command, arguments, monkeypatch):
-    monkeypatch.setattr(run, "await_spares", lambda *_: [])  # no leader copies images here
+    monkeypatch.setattr(confirming, "await_spares", lambda *_: [])  # no leader copies images here
     write(GUARDED)
     code, output = await command(*arguments)
     assert (code, [output.count(text) for text in WARNINGS]) == (0, [1, 1, 1]), output

@@ -22,7 +22,9 @@ services:
 
 @pytest.fixture(autouse=True)
 def without_spares(monkeypatch):
-    monkeypatch.setattr("swarm_client.deploy.run.await_spares", lambda *_: [])  # no leader copies images here
+    monkeypatch.setattr(
+        "swarm_client.deploy.phases.confirming.await_spares", lambda *_: []
+    )  # no leader copies images here
 
 
 @pytest.fixture

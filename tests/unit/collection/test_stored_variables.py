@@ -12,8 +12,8 @@ from swarm_client.compose.nodes import Findings
 from swarm_client.compose.project import load_project
 from swarm_client.compose.request import Request
 from swarm_client.compose.translation import translate_project
-from swarm_client.deploy import run
 from swarm_client.deploy.image.images import BuiltImages
+from swarm_client.deploy.phases import locking
 from swarm_client.deploy.progress import FAILED, Status, Watch
 from swarm_client.deploy.rollout import lock, rolling
 from swarm_client.project.builder import LocalEngine
@@ -199,7 +199,7 @@ async def test_a_deployment_that_has_waited_does_not_undo_a_new_value(shop, monk
 
     write(shop, web={"environment": ["PW"]})
     await shop(f"env set {before}")
-    monkeypatch.setattr(run, "hold_lock", rotate_first)
+    monkeypatch.setattr(locking, "hold_lock", rotate_first)
     assert re.search(r"stored variables .*changed", await shop("deploy", code=1)) and not shop.count(Service)
     await shop("deploy")
     assert env(shop) == {"PW": "hunter2"}

@@ -17,7 +17,7 @@ from swarm_agent.model.stack.access import AccessKey, Grant
 from swarm_agent.model.stack.variables import VariableExpiry
 from swarm_agent.system.engine import connect
 from swarm_cli.project import logs
-from swarm_client.deploy import run
+from swarm_client.deploy.phases import releasing
 from swarm_client.deploy.rollout import lock
 from swarm_client.transport.manager import Manager
 from tests.unit.api.kit import raw_engine
@@ -125,7 +125,7 @@ async def test_the_agent_compares_names_with_other_stacks_and_the_plan_warns_of_
 
 async def test_a_key_does_not_try_the_early_transfer_that_is_for_administrators(shop, ci, monkeypatch):  # noqa: F811
     plans = []
-    monkeypatch.setattr(run, "announce_images", lambda _services, plan: plans.append(plan))
+    monkeypatch.setattr(releasing, "announce_images", lambda _services, plan: plans.append(plan))
     await shop.deploy(1)
     assert len(plans) == 1
     await ci.deploy(2)

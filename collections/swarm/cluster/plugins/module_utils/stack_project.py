@@ -26,6 +26,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.
     MERGED,
     format_folder,
 )
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.deployment import Deployment
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.desired import (
     LOCAL,
     Desired,
@@ -44,7 +45,8 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.plan.selection import select_services
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.progress import Status
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.reading import recall_folders
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.run import Deployment
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.run import deploy, plan_dry_run
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.stack_files import remove_stack
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources import previews
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.blobs import (
     own_labels,
@@ -174,7 +176,7 @@ class Stack(Declaration):
             lenient=self.check,
             logins=LoginOptions.from_params(params),
         )
-        self._deployment = Deployment(self.client, self._desired, self._options, self._consent)
+        self._deployment = Deployment(self.client, self._desired, self._options, self._consent, self)
 
     def run(self) -> None:
         """Deploy or remove, or in check mode only plan."""
@@ -183,18 +185,18 @@ class Stack(Declaration):
                 with contextlib.suppress(*((ClientError,) if self.check else ())):  # earlier tasks may add the host
                     host = open_host_socket(self.client, self.params["socket"], self._options.builder)
                     self._options = replace(self._options, builder_socket=stack.enter_context(host))
-                    self._deployment = Deployment(self.client, self._desired, self._options, self._consent)
+                    self._deployment = Deployment(self.client, self._desired, self._options, self._consent, self)
             self._run()
 
     def _run(self) -> None:
         outcome = self._deployment.outcome
         try:
             if self.check:
-                outcome.done += self._deployment.preview().changes
+                outcome.done += plan_dry_run(self._deployment).changes
             elif self._is_absent:
-                self._deployment.remove_stack(self)
+                remove_stack(self._deployment)
             else:
-                self._deployment.run(self)
+                deploy(self._deployment)
         except VariablesChanged as error:
             self.module.fail_json(msg=str(error), variables_changed=True)
         except ClientError as error:

@@ -14,10 +14,11 @@ from .api.errors import ApiError, ClientError
 from .compose.finding import Recall, complete_request, find_working_folder
 from .compose.nodes import Findings
 from .compose.request import Request
+from .deploy import run
 from .deploy.changes import Plan
+from .deploy.deployment import Deployment, Outcome
 from .deploy.desired import assemble_options
 from .deploy.progress import Status
-from .deploy.run import Deployment, Outcome
 from .project.building import Building
 from .project.plan_text import format_origin, format_plan
 from .project.preparing import check_project_name, load_branch, load_project_with_variables, prepare_project
@@ -119,12 +120,12 @@ class Cluster:
                 _refuse_unused(variables or {}, project.request)
                 frontend.line("\n".join([f"Stack {desired.name} on {self._manager}", *format_origin(origin)]))
                 options = assemble_options(given, desired, origin)
-                deployment = Deployment(client, desired, building.start(desired, options), consent)
-                outcome = deployment.outcome
+                options = building.start(desired, options)
+                deployment = Deployment(client, desired, options, consent, frontend, frontend.line, outcome)
                 if dry_run:
-                    frontend.show_plan(deployment.preview())
+                    frontend.show_plan(run.plan_dry_run(deployment))
                 else:
-                    deployment.run(frontend, frontend.line)
+                    run.deploy(deployment)
         except ValueError as error:  # of the files
             raise ClientError(str(error)) from None
         except ApiError as error:

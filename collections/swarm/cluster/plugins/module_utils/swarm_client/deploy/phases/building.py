@@ -1,0 +1,81 @@
+"""The phases "fetch" and "build": give the manager the release's images, and plan again with what they contain."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import replace
+
+from ...api.errors import ClientError
+from ...resources.history import Recorder
+from ..changes import BuildImage
+from ..deployment import Deployment
+from ..image.build_limit import limit_builder
+from ..rollout.fetching import NewImages, pull_to_manager
+from .planning import Release, plan_release
+
+Build = Callable[[Deployment, Release, str], Release]
+"""The phase "build" with one manager. The last argument is the run's id in the history."""
+
+
+def plan_and_fetch(deployment: Deployment) -> Release:
+    """Show the plan, refuse images that no host can get, and pull those of services that stop first."""
+    return deployment.takeover.repeat_step(lambda: _plan_and_fetch(deployment, ""), deployment.images.forget_all)
+
+
+def _plan_and_fetch(deployment: Deployment, own_entry: str) -> Release:
+    release = plan_release(deployment, own_entry)
+    deployment.outcome.is_first = not any(it.result in ("succeeded", "submitted") for it in release.state.history)
+    deployment.frontend.show_plan(release.plan)
+    pulled = NewImages(deployment.services, deployment.desired, release.state, release.plan).pull(deployment.tell)
+    if pulled:
+        deployment.images.report_builds(Pulled=pulled)
+    return replace(release, is_provisional=bool(pulled))
+
+
+def build_release(deployment: Deployment, release: Release, recorder: Recorder, build: Build) -> Release:
+    """Return the final release. After a failover, `build` begins again with a new plan."""
+
+    def plan_again() -> None:
+        nonlocal release
+        deployment.images.forget_all()
+        release = _plan_and_fetch(deployment, recorder.entry_id)
+
+    final = deployment.takeover.repeat_step(lambda: build(deployment, release, recorder.entry_id), plan_again)
+    deployment.outcome.warnings += deployment.consent.warn_of_unused()
+    if final.plan.changes:  # the first plan may have had none
+        recorder.begin()
+    return final
+
+
+def build_and_plan(deployment: Deployment, release: Release, own_entry: str) -> Release:
+    """Provide the images, and plan again if there are new ones, because an image has an id and VOLUMEs."""
+    if provide_images(deployment, release):
+        release = plan_release(deployment, own_entry)
+        deployment.frontend.show_plan(release.plan)
+    return release
+
+
+def provide_images(deployment: Deployment, release: Release) -> bool:
+    """Build and pull. Return whether the manager has images that the plan has not read."""
+    outcome, build_node = deployment.outcome, release.state.build_node
+    builds = [change for change in release.plan.changes if isinstance(change, BuildImage)]
+    builder = limit_builder(deployment.frontend.build_image, deployment.client, build_node, outcome.warnings)
+    deployment.images.build(builder, deployment.tell)
+    outcome.done += [change for change in builds if change not in outcome.done]
+    return _pull_unread_images(deployment, release) or bool(builds) or release.is_provisional
+
+
+def _pull_unread_images(deployment: Deployment, release: Release) -> bool:
+    """Pull the images whose VOLUMEs are unknown, and return whether there were any.
+
+    Only an engine can read them. A name that no registry knows has no digest."""
+    state, plan = release.state, release.plan
+    due = {state.images[short].reference for short in plan.unread if short in plan.services} - {""}
+    images = sorted(image for image in due if "@" in image or deployment.options.resolve_image == "never")
+    for image in images:
+        try:
+            pull_to_manager(deployment.services, image, deployment.tell)
+            deployment.images.report_builds(Pulled=[image])
+        except ClientError as error:
+            deployment.outcome.warnings.append(f"cannot pull {image} to the manager: {error}")
+    return bool(images)

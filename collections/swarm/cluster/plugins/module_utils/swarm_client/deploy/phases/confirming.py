@@ -1,0 +1,94 @@
+"""The phase "confirm": wait for routes, volumes and spare images, and look at all services once more."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from ...api.answers import Json
+from ...api.client import Client
+from ...api.errors import ClientError
+from ...api.polling import Tell, ignore, poll
+from ...api.waits import explain_wait
+from ...resources import volumes
+from ...resources.routes import HOST_LABEL, read_routes
+from ..data import writes
+from ..data.project_folders import CONTENT
+from ..deployment import Deployment
+from ..desired import Desired
+from ..image.spares import await_spares
+from ..rollout.reports import list_urls
+from ..rollout.rolling import POLL, Rollout
+from ..state import make_stack_filter
+from .planning import Release
+
+SETTLE_SECONDS = 20
+"""How long a deployment waits for the owners of volumes, and for certificates."""
+
+
+def confirm_release(deployment: Deployment, release: Release, rollout: Rollout) -> ClientError | None:
+    """Raise RolloutError if a service has failed meanwhile. Any error of the waits is returned, because the history
+    must still keep a deployment whose services run. A failover outdates both results, so they are repeated."""
+    client, show = deployment.client, deployment.frontend.show_progress
+    while True:
+        failovers, late_error = client.count_failovers(), None
+        if deployment.takeover.is_due():
+            rollout.confirm_services(show)
+        try:
+            _await_results(deployment, release)
+        except ClientError as error:
+            late_error = error
+        if deployment.options.wait:
+            rollout.confirm_services(show)
+        if client.count_failovers() == failovers:
+            deployment.outcome.addresses = rollout.addresses
+            return late_error
+
+
+def _await_results(deployment: Deployment, release: Release) -> None:
+    """Look at what a running task does not show: its routes, its volumes, and what its predecessor wrote."""
+    client, desired, outcome, tell = deployment.client, deployment.desired, deployment.outcome, deployment.tell
+    if routed := list_routed_services(desired):
+        outcome.urls = await_urls(client, routed, deployment.options.wait, tell)
+    if not deployment.options.wait:
+        return
+    told = "\n".join(outcome.warnings)
+    problems = [(entry["url"], text) for entry in outcome.urls for text in entry["problems"]]
+    outcome.warnings += [f"{url}: {text}" for url, text in problems if text not in told]
+    if release.plan.volumes:
+        outcome.warnings += _await_volumes(client, release.plan.volumes, tell)
+    if any(folder["kind"] == CONTENT for folder in desired.folders):
+        services = deployment.list_own_services()
+        tasks = client.get("/tasks", filters=make_stack_filter(desired.name))
+        outcome.warnings += writes.warn_of_lost_writes(services, tasks)
+    built = {image["Id"] for image in deployment.images.found.values()}
+    outcome.warnings += await_spares(client, release.state, deployment.options.timeout, built, tell)
+
+
+def list_routed_services(desired: Desired) -> set[str]:
+    """Return the full names of the services that have a host name."""
+    return {desired.to_full_name(short) for short, it in desired.services.items() if HOST_LABEL in it["labels"]}
+
+
+def await_urls(client: Client, routed: set[str], wait: bool = True, tell: Tell = ignore) -> list[Json]:
+    """Return the URLs of these services once the routers have their guards and certificates, or at the timeout."""
+    with explain_wait(tell, "Waiting for the routes and their certificates."):
+        return _await_items(lambda: list_urls(read_routes(client)["Routes"], routed), "state", "pending", wait)
+
+
+def _await_volumes(client: Client, names: set[str], tell: Tell) -> list[str]:
+    """Return the problems of these volumes once the cluster has found their data, or at the timeout."""
+
+    def list_volumes() -> list[Json]:
+        return [volume for volume in volumes.list_managed_volumes(client) if volume["Name"] in names]
+
+    with explain_wait(tell, "Waiting until the cluster has found the data of the volumes."):
+        return [it["Problem"] for it in _await_items(list_volumes, "State", "searching") if it.get("Problem")]
+
+
+def _await_items(ask: Callable[[], list[Json]], key: str, busy: str, wait: bool = True) -> list[Json]:
+    """Return the items as soon as none is busy, or at the timeout."""
+    for _waited in poll(SETTLE_SECONDS if wait else 0, POLL):
+        items = ask()
+        if all(item[key] != busy for item in items):
+            break
+    return items

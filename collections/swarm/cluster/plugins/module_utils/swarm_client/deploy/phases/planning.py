@@ -1,0 +1,66 @@
+"""The phases "plan" and "hand over": read the cluster, plan the changes, check them, and replace a Compose project."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Iterator
+from dataclasses import dataclass, field, replace
+
+from ...api.errors import ClientError
+from ..changes import Plan, Remove
+from ..checking import find_contested_names
+from ..deployment import Deployment
+from ..moving.move import Move
+from ..moving.planning import plan_with_move
+from ..reading import read_state
+from ..reviewing import Review, check_plan
+from ..rollout.lock import Lock
+from ..state import State
+
+
+@dataclass(frozen=True)
+class Release:
+    """A checked plan, and the state that it assumes."""
+
+    state: State
+    plan: Plan
+    is_provisional: bool = False  # the manager has got images that the plan has not read
+    may_return: bool = True  # after a failure, the stack goes back to its earlier version
+
+    def hand_over(
+        self, deployment: Deployment, lock: Lock, own_entry: str
+    ) -> contextlib.AbstractContextManager[Release]:
+        """Take over from what runs in the stack's place, and yield the release to apply. Usually nothing runs there."""
+        return contextlib.nullcontext(self)
+
+
+@dataclass(frozen=True)
+class MovingRelease(Release):
+    """A release that replaces the Compose project of the same name. After a failure, that project runs again."""
+
+    move: Move = field(kw_only=True)
+    may_return: bool = False
+
+    @contextlib.contextmanager
+    def hand_over(self, deployment: Deployment, lock: Lock, own_entry: str) -> Iterator[Release]:
+        """Stop Compose, copy its data, and yield a new release for the filled volumes."""
+        with self.move.replace_containers(self.state, self.plan, lock, deployment.tell, deployment.outcome.warnings):
+            release = plan_release(deployment, own_entry)
+            if not (isinstance(release, MovingRelease) and release.move.record.is_copied):
+                raise ClientError("another program has started the Compose project during the move")
+            yield release
+        deployment.outcome.done.append(Remove("Compose project", self.state.stack, {}))
+
+
+def plan_release(deployment: Deployment, own_entry: str = "") -> Release:
+    """Read, plan and check. `own_entry` is this run's id in the history, which is no interrupted deployment."""
+    client, desired, options, outcome = deployment.client, deployment.desired, deployment.options, deployment.outcome
+    state = read_state(deployment.access, deployment.services, deployment.images, desired, options)
+    state = replace(state, history=[entry for entry in state.history if entry.id != own_entry])
+    state, plan, move = plan_with_move(client, desired, state, options)
+    if options.uses_key and (contested := find_contested_names(client, state.stack, plan)):
+        state, plan, move = plan_with_move(client, desired, replace(state, contested_names=contested), options)
+    outcome.plan = plan
+    check_plan(Review(client, deployment.services, desired, state, options, plan), deployment.consent, outcome.warnings)
+    outcome.allowed += [finding for finding in plan.findings if finding.is_allowed]
+    return MovingRelease(state, plan, move=move) if move else Release(state, plan)

@@ -2,6 +2,9 @@
 
 Each row has patterns of sources, and patterns of the test files' names without `test_` and `.py`. A source is covered
 by all rows that match it. A test file also covers itself, and the helpers that it imports from `tests/`.
+
+Each source needs a row. A pattern for a whole program, such as `P/*`, does not count. A row without test files says
+that its sources need no deep file.
 """
 
 from __future__ import annotations
@@ -61,6 +64,13 @@ ROWS = (
     ("A/images/origins.py A/images/references.py A/images/inventory.py", "engine_answers"),
     ("A/manager/allocator/* A/model/network/overlaps.py L/rules/overlaps.py", "host_addresses network_cluster"),
     ("A/manager/control/* A/model/specs.py", "services stack cli_beside_swarm"),
+    ("A/manager/reconcile/* A/manager/leader.py A/manager/feeds.py A/manager/predicates.py", "services managers"),
+    ("A/system/background.py A/system/helper_process.py A/system/journal.py A/system/unix_http.py", "services"),
+    ("A/manager/events.py", "ids_beside_swarm page_gateway"),
+    ("A/manager/counts.py A/system/histogram.py", "web_routes_and_volumes"),
+    ("A/manager/raft_roster.py", "managers"),
+    ("A/manager/gossip_keys.py A/manager/row_signing.py", "hostile_member"),
+    ("A/audit.py", "isolation"),
     ("A/manager/loss/* A/status/notifications/*", "lost_host"),
     ("A/manager/orchestrator/* A/manager/scheduler/*", "services beyond start_order rolling_load"),
     ("A/manager/routes/* A/pki/sites.py A/pki/dns_providers.py", "acme acme_* router"),
@@ -100,6 +110,24 @@ ROWS = (
         "deploy deploy_outcomes kept_folders upgrade_folders",
     ),
     ("*postgres* L/deploy/checks/databases.py S/cluster/placeholders.py S/project/cp*", "postgres_upgrade"),
+    (
+        "*/rollback.py L/deploy/kept.py L/deploy/returning.py L/deploy/retreat.py A/manager/history.py",
+        "project_verbs merged_folders",
+    ),
+    ("L/deploy/returning.py L/deploy/retreat.py", "whole_release"),
+    ("L/deploy/scaling.py L/resources/history.py L/resources/logs.py L/*/stack_variables.py", "project_verbs"),
+    ("L/deploy/image/* S/cluster/image.py P/modules/swarm_image.py", "images spares"),
+    ("L/deploy/traffic/* L/resources/routes.py S/cluster/route.py", "router"),
+    ("S/project/maintenance.py L/operations/maintenance.py L/rules/pages.py", "router router_pages"),
+    ("S/cluster/ui.py", "page_gateway"),
+    ("S/cluster/notify.py S/cluster/losses.py L/operations/diagnosis.py", "lost_host"),
+    ("S/cluster/cluster.py", "last_night one_command"),
+    ("S/hosts/remembered.py", "joining_ports"),
+    ("S/hosts/commands.py", "joining_ports lost_quorum lost_cluster"),
+    ("S/cluster/limits.py S/ssh_addresses.py L/rules/ssh_settings.py", "ssh_ways"),
+    ("S/__main__.py S/main.py S/arguments.py S/session.py S/questions.py", "project_verbs"),
+    ("S/swarmctl.py S/cluster_verbs.py S/verbs.py S/output.py S/table.py", "beyond project_verbs"),
+    ("S/completion.py S/groups.py S/project/config.py", "one_command"),
     ("*restor* A/*/state* S/*/state* A/*offsite* L/operations/recovery*", "lost_cluster"),
     ("L/compose/build* L/compose/context* L/*/build_script.py L/project/build_cli.py", "build_contexts"),
     ("*upload* L/project/builder* L/deploy/*/build_host.py L/project/building.py", "builders"),
@@ -132,15 +160,22 @@ ROWS = (
     ("roles/engine/* P/modules/swarm_engine.py U/engineconfig.py", "kept_containers engine_upgrade"),
     ("roles/agent/* P/modules/swarm_agent.py U/agent* U/router_*", "site repairs router_and_volumes"),
     ("*/access_keys.py */access_login* U/access_user.py A/node/authorized_keys.py A/node/ssh_login.py", "access_keys"),
-    ("S/cluster/access.py L/*/identity.py L/*/tunnel.py", "access_keys"),
+    ("S/cluster/access.py L/operations/access.py L/*/identity.py L/*/tunnel.py", "access_keys"),
     ("A/access/* A/api/keyed/* A/api/calls.py A/model/specs.py L/rules/label_table.py", "isolation"),
     ("*reboot* *absence* A/manager/orchestrator/evacuation.py", "reboot address_release"),
     (
-        "*quorum* A/node/dismissal.py L/*/silence.py S/hosts/recover* playbooks/recover.yml L/operations/recovery*",
+        "*quorum* A/node/dismissal.py L/*/silence.py S/*/recover* playbooks/recover.yml L/operations/recovery*",
         "lost_quorum",
     ),
     ("playbooks/*upgrade* agent/requirements.txt", "upgrade_*"),
     ("*netcheck* U/netprobe.py", "netcheck"),
+    ("U/address_survey.py U/wire.py U/background.py U/path_* U/host_paths.py", "netcheck bare_hosts"),
+    ("U/files.py U/systemd.py U/local_node.py U/host_state.py U/data_tools.py U/feature_level.py", "site"),
+    ("U/pageunit.py", "site"),
+    ("roles/swarm/* roles/certificates/* P/filter/* P/callback/* U/stopwatch.py", "site verbs"),
+    ("U/declare_list.py U/service_module.py U/info_module.py", "module_rules modules"),
+    ("U/label_settings.py", "router_and_volumes"),
+    ("U/autolock.py L/operations/availability.py L/operations/readiness.py", "reboot verbs"),
     ("collections/package.py agent/package.py pyproject.toml hatch_build.py", "first_hour one_command laptops"),
     (".github/workflows/* docs/how-to/pipelines.md docs/how-to/previews.md docs/start/grow.md", "workflows"),
     # The examples and the lab
@@ -150,6 +185,9 @@ ROWS = (
     ("examples/notes-ha/* docs/how-to/database-failover.md", "failover"),
     ("collections/swarm/lab/* roles/lab/*", "lab snapshot keyring"),
     ("tests/beside/*", "cli_beside_swarm ids_beside_swarm"),
+    # Pure rules, texts, and what needs a wrong clock, weeks of time or SELinux
+    ("L/rules/* P/doc_fragments/* S/compose_advice.py", ""),
+    ("A/manager/clock_repair.py A/manager/variable_expiry.py U/selinux.py U/contexts.py", ""),
 )
 
 

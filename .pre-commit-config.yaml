@@ -6,27 +6,27 @@ repos:
         name: style
         entry: .venv/bin/ruff check --fix
         language: system
-        types: [python]
+        types_or: [python, pyi]
       - id: ruff-format
         name: format
         entry: .venv/bin/ruff format
         language: system
-        types: [python]
+        types_or: [python, pyi, markdown]
       - id: mypy
         name: types
         entry: .venv/bin/mypy
         language: system
-        files: ^agent/.*\.py$
+        files: ^(agent/swarm_agent|collections/swarm/cluster/plugins/module_utils/swarm_client)/.*\.pyi?$|^pyproject\.toml$
         pass_filenames: false
       - id: mypy-collections
         name: types of the collections
         entry: .venv/bin/mypy --config-file collections/mypy.ini
         language: system
-        files: ^(collections|controller)/.*\.py$
+        files: ^(agent/swarm_agent|client/swarm_cli|collections/swarm)/.*\.pyi?$|^collections/mypy\.ini$
         pass_filenames: false
       - id: lint-imports
         name: layers
         entry: .venv/bin/lint-imports
         language: system
-        files: ^agent/.*\.py$
+        files: ^(agent/swarm_agent|client/swarm_cli|collections/swarm/cluster/plugins)/.*\.pyi?$|^pyproject\.toml$
         pass_filenames: false

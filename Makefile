@@ -194,7 +194,8 @@ fuzz: $(VENV)/.made ## coverage-guided fuzzing of the gossip's parsers (FUZZ_SEC
 
 ##@ Generated files and packages
 
-reference: $(VENV)/.made ## regenerate the references of commands, modules, variables, limits, findings, labels, compose keys, differences and supported versions
+reference: $(VENV)/.made ## regenerate the client's types, and the references of commands, modules, variables, limits, findings, labels, compose keys, differences and supported versions
+	$(BIN)/python docs/client_types.py
 	$(BIN)/python docs/module_reference.py
 	$(BIN)/python docs/supported_tables.py
 	$(BIN)/python docs/variables.py

@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import socket
 from collections.abc import Awaitable, Callable
-from typing import Any
+from typing import Any, cast
 
 import msgspec
 from msgspec.structs import replace
@@ -19,6 +19,7 @@ from swarm_agent.manager.control.networks import LOCAL_DRIVERS, is_swarm_scoped
 from swarm_agent.model.errors import BadRequest, ClusterError, Conflict, Forbidden, InvalidArgument, NotFound
 from swarm_agent.model.network import overlaps, predefined
 from swarm_agent.model.network.addresses import ip_of, mac_of
+from swarm_agent.model.network.network_api import NetworkPool, NetworkResource
 from swarm_agent.model.objects import OVERLAY, Network, Node, Service, Task
 from swarm_agent.model.requests import NetworkCreateRequest
 from swarm_agent.model.specs import Driver, IPAMConfig, IPAMOptions, NetworkSpec
@@ -222,19 +223,20 @@ def matches(network: Network, filters: Filters, view: Reader | None) -> bool:
 # --- overlays in Swarm's format ---------------------------------------------------------------------------------------
 
 
-def resource(network: Network, version: ApiVersion) -> dict[str, Any]:
+def resource(network: Network, version: ApiVersion) -> NetworkResource:
     """The network as GET /networks of this API version shows it."""
     spec, state = network.spec, network.driver_state
     ipam = network.ipam_options or spec.ipam_options or IPAMOptions()
     driver = ipam.driver or Driver()
     declared = (spec.driver_configuration or Driver()).options
+    since_api_48: NetworkResource = {"EnableIPv4": True} if version >= (1, 48) else {}
     return {
         "Name": spec.name,
         "Id": network.id,
         "Created": network.created_at,
         "Scope": "swarm",
         "Driver": state.name or OVERLAY,
-        **({"EnableIPv4": True} if version >= (1, 48) else {}),
+        **since_api_48,
         "EnableIPv6": spec.ipv6_enabled,
         "IPAM": {
             "Driver": driver.name or "default",
@@ -252,14 +254,14 @@ def resource(network: Network, version: ApiVersion) -> dict[str, Any]:
     }
 
 
-def _pool(config: IPAMConfig) -> dict[str, Any]:
-    pool = {
+def _pool(config: IPAMConfig) -> NetworkPool:
+    pool: NetworkPool = {
         "Subnet": config.subnet,
         "IPRange": config.range,
         "Gateway": config.gateway,
         "AuxiliaryAddresses": config.auxiliary_addresses,
     }
-    return {key: value for key, value in pool.items() if value}
+    return cast(NetworkPool, {key: value for key, value in pool.items() if value})
 
 
 def _peers(network: Network, view: View) -> list[dict[str, str]]:

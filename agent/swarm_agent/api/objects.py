@@ -24,10 +24,10 @@ from swarm_agent.manager.orchestrator.tasks import is_dirty
 from swarm_agent.manager.predicates import mode_of
 from swarm_agent.manager.volumes.unmanaged import on_declaration
 from swarm_agent.model import times
-from swarm_agent.model.base import encode
+from swarm_agent.model.base import encode, encode_stored
 from swarm_agent.model.errors import BadRequest
 from swarm_agent.model.network import mtu, overlaps
-from swarm_agent.model.objects import Config, Network, Node, Secret, Service, Stored, Task
+from swarm_agent.model.objects import Config, Network, Node, Secret, Service, ServiceStatus, Stored, Task
 from swarm_agent.model.requests import NetworkCreateRequest
 from swarm_agent.model.service.extensions import DEPENDS_ON, read_duration
 from swarm_agent.model.specs import ConfigSpec, NodeSpec, SecretSpec, ServiceSpec, SwarmSpec, TaskSpec
@@ -206,8 +206,10 @@ def _with_status(encoded: bytes, view: View, service: Service) -> bytes:
     else:
         desired = sum([_is_desired(task) for task in tasks])
     completed = states.count(TaskState.COMPLETE) if service.job_status is not None else 0
-    status = (states.count(TaskState.RUNNING), desired, completed)
-    return encoded[:-1] + b',"ServiceStatus":{"RunningTasks":%d,"DesiredTasks":%d,"CompletedTasks":%d}}' % status
+    status = ServiceStatus(
+        running_tasks=states.count(TaskState.RUNNING), desired_tasks=desired, completed_tasks=completed
+    )
+    return encoded[:-1] + b',"ServiceStatus":%b}' % encode_stored(status)
 
 
 def _is_desired(task: Task) -> bool:

@@ -172,6 +172,14 @@ class Service(Declared, frozen=True):
     takes_routes_from: list[str] = msgspec.field(default_factory=list, name="_TakesRoutesFrom")
 
 
+class ServiceStatus(Object, frozen=True):
+    """The task counts that a list of services has on request. They are not stored."""
+
+    running_tasks: int
+    desired_tasks: int
+    completed_tasks: int
+
+
 class ContainerStatus(Object, frozen=True):
     container_id: str = always(str)
     pid: int = always(int)

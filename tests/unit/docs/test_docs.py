@@ -87,6 +87,11 @@ def test_the_module_reference_is_current() -> None:
     assert done.returncode == 0, "write it anew: make reference"
 
 
+def test_the_clients_types_are_those_of_the_agents_structs():
+    done = subprocess.run([sys.executable, str(ROOT / "docs" / "client_types.py"), "--check"], check=False)
+    assert done.returncode == 0, "write them anew: make reference"
+
+
 def test_the_references_of_commands_and_settings_are_current() -> None:
     done = subprocess.run([sys.executable, str(ROOT / "docs" / "commands.py"), "--check"], check=False)
     assert done.returncode == 0, "write them anew: make reference"

@@ -1,0 +1,1158 @@
+"""The objects of the agent's API. `make reference` writes this file from the agent's structs."""
+
+from __future__ import annotations
+
+from typing import Any, TypedDict
+
+
+class AgentDescription(TypedDict, total=False):
+    Version: str
+    FeatureLevel: int
+
+
+class AnswerCheck(TypedDict, total=False):
+    State: str
+    Evidence: str
+    StartedAt: str
+    AtOnce: bool
+    Rechecks: bool
+    Excused: bool
+    NeverWorked: bool
+    Doubtful: bool
+
+
+class AnswerFindings(TypedDict, total=False):
+    Replies: dict[str, list[ProbeReply]]
+    OldReplies: list[ProbeReply]
+    New: Tally
+    Old: Tally
+    Before: Tally
+    Excused: int
+    Burst: Tally
+    NewSilence: Silence
+    OldSilence: Silence
+    Watched: int
+    Counted: bool
+    Disturbed: Tally
+
+
+class AppArmorOpts(TypedDict, total=False):
+    Mode: str
+
+
+class BackupHealth(TypedDict, total=False):
+    State: str
+    Running: bool
+    Failed: bool
+    Overdue: bool
+    Last: Snapshot
+    LastTime: str
+    Schedule: str
+    NextAt: str
+    Problem: str
+    Warning: str
+
+
+class Backups(TypedDict, total=False):
+    Volume: str
+    Repository: str
+    Series: str
+    Generation: int
+    Health: BackupHealth
+    Job: Job
+    Outcomes: list[JobOutcome]
+    Snapshots: list[Snapshot]
+    Elsewhere: list[Snapshot]
+    Notes: dict[str, str]
+    Newest: str
+    ListedAt: str
+    Copies: list[RepositoryCopy]
+    Unstarted: Unstarted
+    Waits: list[TaskWait]
+    Partners: list[str]
+    Mix: str
+    Skipped: list[str]
+    Expiring: dict[str, list[Snapshot]]
+    Keep: dict[str, int]
+    FormerKeep: FormerKeep
+
+
+class Baseline(TypedDict, total=False):
+    Answers: list[RecordedAnswer]
+    Admitting: list[str]
+    Visitors: dict[str, AnswerFindings]
+
+
+class BindOptions(TypedDict, total=False):
+    Propagation: str
+    NonRecursive: bool
+    CreateMountpoint: bool
+    ReadOnlyNonRecursive: bool
+    ReadOnlyForceRecursive: bool
+
+
+class CAConfig(TypedDict, total=False):
+    NodeCertExpiry: int
+    ExternalCAs: list[ExternalCA]
+    SigningCACert: str
+    SigningCAKey: str
+    ForceRotate: int
+
+
+class CertificateStatus(TypedDict, total=False):
+    ID: str
+    Source: str
+    State: str
+    Issuer: str
+    NotBefore: str
+    NotAfter: str
+    RenewAt: str
+    RetryAt: str
+    Error: str
+
+
+class Cluster(TypedDict, total=False):
+    ID: str
+    Version: Version
+    CreatedAt: str
+    UpdatedAt: str
+    Spec: SwarmSpec
+    TLSInfo: NodeTLSInfo
+    RootRotationInProgress: bool
+    DefaultAddrPool: list[str]
+    SubnetSize: int
+    DataPathPort: int
+    JoinTokens: JoinTokens
+
+
+class CommitLineage(TypedDict, total=False):
+    Ancestors: list[str]
+    Time: int
+    Branch: str
+
+
+class Config(TypedDict, total=False):
+    ID: str
+    Version: Version
+    CreatedAt: str
+    UpdatedAt: str
+    Spec: ConfigSpec
+
+
+class ConfigReference(TypedDict, total=False):
+    File: FileTarget
+    Runtime: RuntimeTarget
+    ConfigID: str
+    ConfigName: str
+
+
+class ConfigSpec(TypedDict, total=False):
+    Name: str
+    Labels: dict[str, str]
+    Data: str
+    Templating: Driver
+
+
+class ContainerSpec(TypedDict, total=False):
+    Image: str
+    Labels: dict[str, str]
+    Command: list[str]
+    Args: list[str]
+    Hostname: str
+    Env: list[str]
+    Dir: str
+    User: str
+    Groups: list[str]
+    Privileges: Privileges
+    Init: bool
+    StopSignal: str
+    TTY: bool
+    OpenStdin: bool
+    ReadOnly: bool
+    Mounts: list[Mount]
+    StopGracePeriod: int
+    Healthcheck: HealthConfig
+    Hosts: list[str]
+    DNSConfig: DNSConfig
+    Secrets: list[SecretReference]
+    Configs: list[ConfigReference]
+    Isolation: str
+    Sysctls: dict[str, str]
+    CapabilityAdd: list[str]
+    CapabilityDrop: list[str]
+    Ulimits: list[Ulimit]
+    OomScoreAdj: int
+
+
+class ContainerStatus(TypedDict, total=False):
+    ContainerID: str
+    PID: int
+    ExitCode: int
+
+
+class CopyInfo(TypedDict, total=False):
+    NodeID: str
+    Hostname: str
+    ID: str
+    Path: str
+    Size: int
+    ChangedAt: str
+    KeepUntil: str
+    Incomplete: bool
+
+
+class CredentialSpec(TypedDict, total=False):
+    Config: str
+    File: str
+    Registry: str
+
+
+class DNSConfig(TypedDict, total=False):
+    Nameservers: list[str]
+    Search: list[str]
+    Options: list[str]
+
+
+class Deployment(TypedDict, total=False):
+    ID: str
+    Version: Version
+    CreatedAt: str
+    UpdatedAt: str
+    Stack: str
+    Number: int
+    User: str
+    Commit: str
+    Result: str
+    Restores: int
+    Kept: bool
+    Whole: bool
+    Aftermath: str
+    Images: list[str]
+    Source: ProjectSource
+    Lineage: CommitLineage
+    Backups: list[DeploymentBackup]
+    Inputs: DeploymentInputs
+    Evidence: dict[str, str]
+    Allowed: dict[str, str]
+    Baseline: Baseline
+    Site: SiteCheck
+
+
+class DeploymentBackup(TypedDict, total=False):
+    Volume: str
+    Job: str
+    Before: str
+    Snapshot: Snapshot
+
+
+class DeploymentInputs(TypedDict, total=False):
+    Checkouts: list[str]
+    ChosenBy: str
+    Files: dict[str, str]
+    Sources: dict[str, str]
+
+
+class DiscreteGenericResource(TypedDict, total=False):
+    Kind: str
+    Value: int
+
+
+class DiskShortage(TypedDict, total=False):
+    Path: str
+    Resource: str
+    Full: bool
+
+
+class DispatcherConfig(TypedDict, total=False):
+    HeartbeatPeriod: int
+
+
+class Driver(TypedDict, total=False):
+    Name: str
+    Options: dict[str, str]
+
+
+class EncryptionConfig(TypedDict, total=False):
+    AutoLockManagers: bool
+
+
+class Endpoint(TypedDict, total=False):
+    Spec: EndpointSpec
+    Ports: list[PortConfig]
+    VirtualIPs: list[EndpointVirtualIP]
+
+
+class EndpointSpec(TypedDict, total=False):
+    Mode: str
+    Ports: list[PortConfig]
+
+
+class EndpointVirtualIP(TypedDict, total=False):
+    NetworkID: str
+    Addr: str
+
+
+class EngineDescription(TypedDict, total=False):
+    EngineVersion: str
+    Labels: dict[str, str]
+    Plugins: list[PluginDescription]
+
+
+class ExternalCA(TypedDict, total=False):
+    Protocol: str
+    URL: str
+    Options: dict[str, str]
+    CACert: str
+
+
+class FailedArrival(TypedDict, total=False):
+    Generation: int
+    Reason: str
+
+
+class FileTarget(TypedDict, total=False):
+    Name: str
+    UID: str
+    GID: str
+    Mode: int
+
+
+class FloatingStatus(TypedDict, total=False):
+    Address: str
+    Holders: list[str]
+    Standby: list[str]
+    Problem: str
+
+
+class ForeignWriter(TypedDict, total=False):
+    Name: str
+    IsCopy: bool
+    Runs: bool
+    StartsAtBoot: bool
+
+
+class FormerKeep(TypedDict, total=False):
+    Keep: dict[str, int]
+    LoweredAt: str
+
+
+class GenericResource(TypedDict, total=False):
+    NamedResourceSpec: NamedGenericResource
+    DiscreteResourceSpec: DiscreteGenericResource
+
+
+class Global(TypedDict, total=False):
+    pass
+
+
+class GlobalJob(TypedDict, total=False):
+    pass
+
+
+class HealthConfig(TypedDict, total=False):
+    Test: list[str]
+    Interval: int
+    Timeout: int
+    StartPeriod: int
+    StartInterval: int
+    Retries: int
+
+
+class HostEncryption(TypedDict, total=False):
+    Stage: str
+    Driver: str
+    Silent: list[str]
+    Unanswered: list[str]
+    Problem: str
+
+
+class HostImage(TypedDict, total=False):
+    NodeID: str
+    Hostname: str
+    Ready: bool
+    Tags: list[str]
+    ID: str
+    Size: int
+    Error: str
+    Volumes: list[str]
+    Spare: bool
+    Postgres: list[str]
+    Created: str
+
+
+class IPAMConfig(TypedDict, total=False):
+    Subnet: str
+    Range: str
+    Gateway: str
+    AuxiliaryAddresses: dict[str, str]
+
+
+class IPAMOptions(TypedDict, total=False):
+    Driver: Driver
+    Configs: list[IPAMConfig]
+
+
+class IPAMRequest(TypedDict, total=False):
+    Driver: str
+    Options: dict[str, str]
+    Config: list[IPAMRequestConfig]
+
+
+class IPAMRequestConfig(TypedDict, total=False):
+    Subnet: str
+    IPRange: str
+    Gateway: str
+    AuxiliaryAddresses: dict[str, str]
+
+
+class Job(TypedDict, total=False):
+    ID: str
+    Action: str
+    NodeID: str
+    StartedAt: str
+    Generation: int
+    Step: str
+    MayCreate: bool
+    Number: int
+    Cause: str
+    Hold: str
+    ExpireNow: bool
+    ContainerID: str
+    Snapshot: Snapshot
+    To: str
+    Recovery: bool
+    Repository: str
+    Committed: bool
+    PartnerJobs: dict[str, str]
+    IsDownloaded: bool
+    ForPreview: bool
+    Holders: list[str]
+    Keepers: list[str]
+    Offsite: bool
+
+
+class JobOutcome(TypedDict, total=False):
+    Job: str
+    Action: str
+    EndedAt: str
+    Error: str
+    Snapshot: Snapshot
+    Expired: list[Snapshot]
+    ExpiredCount: int
+
+
+class JobStatus(TypedDict, total=False):
+    JobIteration: Version
+    LastExecution: str
+
+
+class JoinTokens(TypedDict, total=False):
+    Worker: str
+    Manager: str
+
+
+class KeptBlob(TypedDict, total=False):
+    Kind: str
+    ID: str
+    Name: str
+    EqualID: str
+
+
+class KeptService(TypedDict, total=False):
+    ID: str
+    Version: Version
+    CreatedAt: str
+    UpdatedAt: str
+    DeploymentID: str
+    Spec: ServiceSpec
+    Blobs: list[KeptBlob]
+    Networks: dict[str, NetworkCreateRequest]
+    Volumes: list[str]
+
+
+class Limits(TypedDict, total=False):
+    NanoCPUs: int
+    MemoryBytes: int
+    Pids: int
+
+
+class ManagerStatus(TypedDict, total=False):
+    Leader: bool
+    Reachability: str
+    Addr: str
+
+
+class Mount(TypedDict, total=False):
+    Type: str
+    Source: str
+    Target: str
+    ReadOnly: bool
+    Consistency: str
+    BindOptions: BindOptions
+    VolumeOptions: VolumeOptions
+    TmpfsOptions: TmpfsOptions
+
+
+class MoveInfo(TypedDict, total=False):
+    ID: str
+    Source: str
+    Target: str
+    Phase: str
+    Copied: int
+    Size: int
+    Drain: bool
+    StartedAt: str
+    EndedAt: str
+    Error: str
+    ExpectedStop: float
+
+
+class NamedGenericResource(TypedDict, total=False):
+    Kind: str
+    Value: str
+
+
+class Network(TypedDict, total=False):
+    ID: str
+    Version: Version
+    CreatedAt: str
+    UpdatedAt: str
+    Spec: NetworkSpec
+    DriverState: NetworkDriverState
+    IPAMOptions: IPAMOptions
+
+
+class NetworkAttachment(TypedDict, total=False):
+    Network: Network
+    Addresses: list[str]
+
+
+class NetworkAttachmentConfig(TypedDict, total=False):
+    Target: str
+    Aliases: list[str]
+    DriverOpts: dict[str, str]
+
+
+class NetworkAttachmentSpec(TypedDict, total=False):
+    ContainerID: str
+
+
+class NetworkConfigReference(TypedDict, total=False):
+    Network: str
+
+
+class NetworkCreateRequest(TypedDict, total=False):
+    Name: str
+    Driver: str
+    Scope: str
+    CheckDuplicate: bool
+    EnableIPv4: bool
+    EnableIPv6: bool
+    IPAM: IPAMRequest
+    Internal: bool
+    Attachable: bool
+    Ingress: bool
+    ConfigOnly: bool
+    ConfigFrom: NetworkConfigReference
+    Options: dict[str, str]
+    Labels: dict[str, str]
+
+
+class NetworkDriverState(TypedDict, total=False):
+    Name: str
+    Options: dict[str, str]
+
+
+class NetworkIPAM(TypedDict, total=False):
+    Config: list[NetworkPool] | None
+    Driver: str
+    Options: dict[str, str] | None
+
+
+class NetworkPool(TypedDict, total=False):
+    AuxiliaryAddresses: dict[str, str]
+    Gateway: str
+    IPRange: str
+    Subnet: str
+
+
+class NetworkResource(TypedDict, total=False):
+    Attachable: bool
+    ConfigFrom: dict[str, str]
+    ConfigOnly: bool
+    Containers: dict[str, Any] | None
+    Created: str
+    Driver: str
+    EnableIPv4: bool
+    EnableIPv6: bool
+    IPAM: NetworkIPAM
+    Id: str
+    Ingress: bool
+    Internal: bool
+    Labels: dict[str, str] | None
+    Name: str
+    Options: dict[str, str] | None
+    Peers: list[dict[str, str]]
+    Scope: str
+    Services: dict[str, Any]
+
+
+class NetworkSpec(TypedDict, total=False):
+    Name: str
+    Labels: dict[str, str]
+    DriverConfiguration: Driver
+    IPv6Enabled: bool
+    Internal: bool
+    Attachable: bool
+    Ingress: bool
+    IPAMOptions: IPAMOptions
+    Scope: str
+
+
+class Node(TypedDict, total=False):
+    ID: str
+    Version: Version
+    CreatedAt: str
+    UpdatedAt: str
+    Spec: NodeSpec
+    Description: NodeDescription
+    Status: NodeStatus
+    ManagerStatus: ManagerStatus
+
+
+class NodeDescription(TypedDict, total=False):
+    Hostname: str
+    Platform: Platform
+    Resources: Resources
+    Engine: EngineDescription
+    TLSInfo: NodeTLSInfo
+    Agent: AgentDescription
+    ShortDisks: list[DiskShortage]
+    Encryption: HostEncryption
+    Ports: list[str]
+
+
+class NodeSpec(TypedDict, total=False):
+    Name: str
+    Labels: dict[str, str]
+    Role: str
+    Availability: str
+
+
+class NodeStatus(TypedDict, total=False):
+    State: str
+    Message: str
+    Addr: str
+
+
+class NodeTLSInfo(TypedDict, total=False):
+    TrustRoot: str
+    CertIssuerSubject: str
+    CertIssuerPublicKey: str
+
+
+class ObservedEnd(TypedDict, total=False):
+    Cause: str
+    Killed: bool
+    Undrained: bool
+    LostProcess: bool
+
+
+class OffsiteInfo(TypedDict, total=False):
+    State: str
+    Problem: str
+    LastBackup: str
+
+
+class OrchestrationConfig(TypedDict, total=False):
+    TaskHistoryRetentionLimit: int
+
+
+class OwnProxy(TypedDict, total=False):
+    ServiceID: str
+    ServiceName: str
+    Published: int
+    Addresses: list[str]
+    Nodes: list[str]
+    SendProxy: bool
+
+
+class Placement(TypedDict, total=False):
+    Constraints: list[str]
+    Preferences: list[PlacementPreference]
+    MaxReplicas: int
+    Platforms: list[Platform]
+
+
+class PlacementPreference(TypedDict, total=False):
+    Spread: SpreadOver
+
+
+class Platform(TypedDict, total=False):
+    Architecture: str
+    OS: str
+
+
+class PluginDescription(TypedDict, total=False):
+    Type: str
+    Name: str
+
+
+class PortConfig(TypedDict, total=False):
+    Name: str
+    Protocol: str
+    TargetPort: int
+    PublishedPort: int
+    PublishMode: str
+
+
+class PortStatus(TypedDict, total=False):
+    Ports: list[PortConfig]
+
+
+class Preview(TypedDict, total=False):
+    ID: str
+    Version: Version
+    CreatedAt: str
+    UpdatedAt: str
+    Project: str
+    Branch: str
+    Host: str
+    Hosts: list[str]
+    SecondsLeft: int
+    Memory: int
+    Seed: str
+    Copies: dict[str, SeedCopy]
+    IsSeeded: bool
+    IsRemoved: bool
+
+
+class PreviewSettings(TypedDict, total=False):
+    Domain: str
+    Seed: str
+    Limit: int
+    Lifetime: int
+    Memory: int
+    Certificates: int
+    Allow: list[str]
+    Isolated: bool
+
+
+class PreviewSetup(TypedDict, total=False):
+    ID: str
+    Version: Version
+    CreatedAt: str
+    UpdatedAt: str
+    Settings: PreviewSettings
+    Certified: dict[str, str]
+
+
+class Privileges(TypedDict, total=False):
+    CredentialSpec: CredentialSpec | None
+    SELinuxContext: SELinuxContext | None
+    Seccomp: SeccompOpts
+    AppArmor: AppArmorOpts
+    NoNewPrivileges: bool
+
+
+class ProbeReply(TypedDict, total=False):
+    Probe: int
+    Status: int
+    Failures: int
+    Seconds: int
+    Port: int
+    HasPassed: bool
+    Tally: Tally
+    Overdue: bool
+    Flaw: str
+    LedTo: str
+
+
+class ProjectSource(TypedDict, total=False):
+    Remote: str
+    Roots: list[str]
+    Path: str
+
+
+class ProofInfo(TypedDict, total=False):
+    State: str
+    Problem: str
+    ProvenAt: str
+    Backup: str
+    Verdict: str
+    RestoreSeconds: float
+
+
+class RaftConfig(TypedDict, total=False):
+    SnapshotInterval: int
+    KeepOldSnapshots: int
+    LogEntriesForSlowFollowers: int
+    ElectionTick: int
+    HeartbeatTick: int
+
+
+class RecordedAnswer(TypedDict, total=False):
+    Probe: TaskProbe
+    Reply: ProbeReply
+
+
+class Replicated(TypedDict, total=False):
+    Replicas: int
+
+
+class ReplicatedJob(TypedDict, total=False):
+    MaxConcurrent: int
+    TotalCompletions: int
+
+
+class RepositoryCopy(TypedDict, total=False):
+    Identity: str
+    Digest: str
+    Size: int
+    Path: str
+    Snapshots: list[str]
+    NodeID: str
+    Hostname: str
+
+
+class ResourceRequirements(TypedDict, total=False):
+    Limits: Limits
+    Reservations: Resources
+    SwapBytes: int
+    MemorySwappiness: int
+
+
+class Resources(TypedDict, total=False):
+    NanoCPUs: int
+    MemoryBytes: int
+    GenericResources: list[GenericResource]
+
+
+class RestartPolicy(TypedDict, total=False):
+    Condition: str
+    Delay: int
+    MaxAttempts: int
+    Window: int
+
+
+class RouteList(TypedDict, total=False):
+    Routes: list[RouteStatus]
+    Routers: list[RouterStatus]
+    OwnProxies: list[OwnProxy]
+    Floating: list[FloatingStatus]
+
+
+class RouteStatus(TypedDict, total=False):
+    Host: str
+    Path: str
+    ServiceID: str
+    ServiceName: str
+    Port: int
+    Protocol: str
+    Tasks: int
+    State: str
+    Certificate: CertificateStatus
+    Problems: list[str]
+    Warnings: list[str]
+    Guards: list[str]
+    Redirect: str
+    Maintenance: bool
+
+
+class RouterStatus(TypedDict, total=False):
+    NodeID: str
+    Hostname: str
+    Addr: str
+    State: str
+    Version: str
+    Error: str
+
+
+class RuntimeTarget(TypedDict, total=False):
+    pass
+
+
+class SELinuxContext(TypedDict, total=False):
+    Disable: bool
+    User: str
+    Role: str
+    Type: str
+    Level: str
+
+
+class SeccompOpts(TypedDict, total=False):
+    Mode: str
+    Profile: str
+
+
+class Secret(TypedDict, total=False):
+    ID: str
+    Version: Version
+    CreatedAt: str
+    UpdatedAt: str
+    Spec: SecretSpec
+
+
+class SecretReference(TypedDict, total=False):
+    File: FileTarget
+    SecretID: str
+    SecretName: str
+
+
+class SecretSpec(TypedDict, total=False):
+    Name: str
+    Labels: dict[str, str]
+    Data: str
+    Driver: Driver
+    Templating: Driver
+
+
+class SeedCopy(TypedDict, total=False):
+    Source: str
+    Job: str
+    NodeID: str
+    BackupJob: str
+    BackupTime: str
+
+
+class Service(TypedDict, total=False):
+    ID: str
+    Version: Version
+    CreatedAt: str
+    UpdatedAt: str
+    Spec: ServiceSpec
+    PreviousSpec: ServiceSpec
+    Endpoint: Endpoint
+    UpdateStatus: UpdateStatus
+    JobStatus: JobStatus
+    AnswerCheck: AnswerCheck
+    ServiceStatus: ServiceStatus
+
+
+class ServiceMode(TypedDict, total=False):
+    Replicated: Replicated
+    Global: Global
+    ReplicatedJob: ReplicatedJob
+    GlobalJob: GlobalJob
+
+
+class ServiceSpec(TypedDict, total=False):
+    Name: str
+    Labels: dict[str, str]
+    TaskTemplate: TaskSpec
+    Mode: ServiceMode
+    UpdateConfig: UpdateConfig
+    RollbackConfig: UpdateConfig
+    Networks: list[NetworkAttachmentConfig]
+    EndpointSpec: EndpointSpec
+
+
+class ServiceStatus(TypedDict, total=False):
+    RunningTasks: int
+    DesiredTasks: int
+    CompletedTasks: int
+
+
+class Silence(TypedDict, total=False):
+    Sent: int
+    Unanswered: int
+    Abandoned: int
+
+
+class SiteCheck(TypedDict, total=False):
+    Question: SiteQuestion
+    Result: SiteResult
+
+
+class SiteQuestion(TypedDict, total=False):
+    Phase: str
+    Round: int
+
+
+class SiteResult(TypedDict, total=False):
+    State: str
+    Evidence: str
+    Doubtful: bool
+    Down: bool
+
+
+class Snapshot(TypedDict, total=False):
+    ID: str
+    Time: str
+    Dump: bool
+    Size: int
+    Series: str
+    Generation: int
+    Job: str
+    Hostname: str
+    Number: int
+    Offsite: bool
+    Repository: str
+    Cause: str
+
+
+class SpreadOver(TypedDict, total=False):
+    SpreadDescriptor: str
+
+
+class StartRecord(TypedDict, total=False):
+    Seconds: int
+    Addresses: list[str]
+
+
+class SwarmSpec(TypedDict, total=False):
+    Name: str
+    Labels: dict[str, str]
+    Orchestration: OrchestrationConfig
+    Raft: RaftConfig
+    Dispatcher: DispatcherConfig
+    CAConfig: CAConfig
+    TaskDefaults: TaskDefaults
+    EncryptionConfig: EncryptionConfig
+
+
+class Tally(TypedDict, total=False):
+    Requests: int
+    Failed: int
+
+
+class Task(TypedDict, total=False):
+    ID: str
+    Version: Version
+    CreatedAt: str
+    UpdatedAt: str
+    Labels: dict[str, str]
+    Spec: TaskSpec
+    ServiceID: str
+    Slot: int
+    NodeID: str
+    Status: TaskStatus
+    DesiredState: str
+    NetworksAttachments: list[NetworkAttachment]
+    GenericResources: list[GenericResource]
+    JobIteration: Version
+    Volumes: None
+    Standby: bool
+
+
+class TaskDefaults(TypedDict, total=False):
+    LogDriver: Driver
+
+
+class TaskListener(TypedDict, total=False):
+    ServiceID: str
+    ServiceName: str
+    Name: str
+    Port: int
+    Protocol: str
+
+
+class TaskProbe(TypedDict, total=False):
+    Listener: TaskListener
+    Host: str
+    Path: str
+    Prefix: str
+    Named: bool
+
+
+class TaskSpec(TypedDict, total=False):
+    ContainerSpec: ContainerSpec
+    NetworkAttachmentSpec: NetworkAttachmentSpec
+    Resources: ResourceRequirements
+    RestartPolicy: RestartPolicy
+    Placement: Placement
+    Networks: list[NetworkAttachmentConfig]
+    LogDriver: Driver
+    ForceUpdate: int
+    Runtime: str
+
+
+class TaskStatus(TypedDict, total=False):
+    Timestamp: str
+    State: str
+    Message: str
+    Err: str
+    ContainerStatus: ContainerStatus
+    PortStatus: PortStatus
+    Written: list[str]
+    End: ObservedEnd
+    Start: StartRecord
+
+
+class TaskWait(TypedDict, total=False):
+    ServiceID: str
+    Outlook: str
+    Reason: str
+    Since: str
+
+
+class TmpfsOptions(TypedDict, total=False):
+    SizeBytes: int
+    Mode: int
+    Options: list[list[str]]
+
+
+class Ulimit(TypedDict, total=False):
+    Name: str
+    Hard: int
+    Soft: int
+
+
+class Unstarted(TypedDict, total=False):
+    Reason: str
+    Rejected: bool
+
+
+class UpdateConfig(TypedDict, total=False):
+    Parallelism: int
+    Delay: int
+    FailureAction: str
+    Monitor: int
+    MaxFailureRatio: float
+    Order: str
+
+
+class UpdateStatus(TypedDict, total=False):
+    State: str
+    StartedAt: str
+    CompletedAt: str
+    Message: str
+
+
+class Version(TypedDict, total=False):
+    Index: int
+
+
+class VolumeInfo(TypedDict, total=False):
+    ID: str
+    Name: str
+    State: str
+    Problem: str
+    NodeID: str
+    Hostname: str
+    Generation: int
+    Size: int
+    ChangedAt: str
+    Services: list[str]
+    Move: MoveInfo
+    LastMove: MoveInfo
+    Copies: list[CopyInfo]
+    CreatedAt: str
+    FailedArrival: FailedArrival
+    LastBackup: str
+    BackupProblem: str
+    BackupWarning: str
+    BackupPasswords: list[str]
+    MoveWarning: str
+    Proof: ProofInfo
+    Offsite: OffsiteInfo
+    Stack: str
+    DataGeneration: int
+    Writers: dict[str, list[ForeignWriter]]
+
+
+class VolumeOptions(TypedDict, total=False):
+    NoCopy: bool
+    Labels: dict[str, str]
+    Subpath: str
+    DriverConfig: Driver

@@ -128,3 +128,19 @@ def test_a_release_with_one_broken_page_is_better_than_an_old_version_with_none_
 def test_a_slow_old_version_returns_one_replica_after_the_other():
     _, release = check(BEHIND_PROXY, Deploy(flaw=Flaw.SLOW), Deploy(flaw=Flaw.PORT))
     assert "the site answers as before" in release.error
+
+
+def test_a_proxy_that_crashes_before_its_turn_does_not_fail_the_release_that_brings_its_backend():
+    _, repair = check(Project(proxy=True, migration=True), Deploy(flaw=Flaw.OLD_NAME), Deploy(), seed=1233)
+    assert repair.code == 0
+
+
+def test_an_unchanged_proxy_that_crashes_does_not_fail_the_release_that_repairs_its_backend(monkeypatch):
+    def resolve_sound_backend(self, process):
+        backends = self.select(process.stack, "web")
+        return next((it.task.service_id for it in backends if it.version.is_good), "")
+
+    monkeypatch.setattr(programs.Programs, "_resolve", resolve_sound_backend)
+    monkeypatch.setattr(programs, "MIGRATION_TIME", 30)
+    _, repair = check(Project(proxy=True, migration=True), Deploy(flaw=Flaw.ERRORS), Deploy())
+    assert repair.code == 0

@@ -331,6 +331,8 @@ class Rollout:
                     raise ClientError(f"another client changed service {service['Spec']['Name']} during the deployment")
                 self._watches[short].changed = True  # the update of an interrupted run has failed
             self._tasks[short] = own
+            if self._has_lacked_dependency(short):
+                self._watches[short].earlier |= progress.collect_ended_ids(own)
             self.statuses[short] = self._watches[short].compute_status(service, own, nodes, time.monotonic())
         self.addresses = list_addresses(list(self.services.values()), tasks, nodes)
         watched = [it for short, it in self.services.items() if self.statuses[short].state in (LIVE, UP)]
@@ -338,6 +340,13 @@ class Rollout:
         self._observe_stops(nodes)
         self._observed_at = time.monotonic()
         self._judge_answers()
+
+    def _has_lacked_dependency(self, short: str) -> bool:
+        """Return whether a service's tasks may so far have crashed for lack of something that this run brings."""
+        if short not in self._due:
+            return any(it in self._due for it in list_unmet_dependencies(short, self._plan.needs, self.statuses))
+        keeps_tasks = self._templates[short] == read(self._due[short].current, "Spec.TaskTemplate")
+        return keeps_tasks and self.statuses[short].state == WAITING
 
     def _observe_stops(self, nodes: list[Json]) -> None:
         """Name and excuse the waits for old tasks that are stopping."""

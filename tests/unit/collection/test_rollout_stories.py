@@ -231,7 +231,9 @@ def test_the_site_check_overlaps_the_watch_and_must_pass(stage, passes_at, ends_
 
 
 def test_a_site_that_fails_late_in_the_watch_quotes_the_changed_service(stage):
-    site = SimpleNamespace(read_status=lambda: Status(READY if stage.now < 9 else FAILED, "/ answered 502"))
+    site = SimpleNamespace(
+        read_status=lambda: Status(READY if stage.now < 9 else FAILED, "/ answered 502"), is_down=True
+    )
     with pytest.raises(ClientError, match=r"(?s)the site does not work: / answered 502.*the log of new"):
         stage.deploy(site=site, app=run_well)
 

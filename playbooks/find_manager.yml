@@ -50,7 +50,7 @@
     - name: Check that the managers have a quorum
       ansible.builtin.assert:
         that: >-
-          'swarm_answering' in groups or 'have a leader' not in manager_states | map(attribute='msg', default='') | join
+          'swarm_answering' in groups or true not in manager_states | map(attribute='leaderless', default=false)
         fail_msg: >-
           The swarm does not have a leader, because the managers have no quorum. Start the other managers. If they are gone
           for good, run {{ 'recover' | swarm.cluster.remedy }} first. See docs/how-to/disasters.md.

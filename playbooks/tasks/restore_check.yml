@@ -11,7 +11,7 @@
   swarm.cluster.swarm_info:
   check_mode: true
   register: restore_member
-  failed_when: restore_member is failed and 'leader' not in restore_member.msg  # a manager without a quorum is a member
+  failed_when: restore_member is failed and not restore_member.leaderless | default(false)  # it is a member
 
 - name: Describe the hosts
   ansible.builtin.set_fact:

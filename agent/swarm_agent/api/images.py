@@ -67,6 +67,7 @@ class HostImage(Object, frozen=True):
     id: str = ""
     size: int = always(int)
     error: str = ""
+    absent: bool = False  # the host has answered, and lacks the image
     volumes: list[str] | None = None  # the folders that it declares with VOLUME; only in an answer about one image
     spare: bool = False  # the host is up and keeps a spare copy of it; likewise
     postgres: list[str] | None = None  # those of its variables that describe a PostgreSQL server; likewise
@@ -245,7 +246,7 @@ async def pin(context: LocalContext) -> PushRequest:
 async def _one(reference: str, engine: EngineHttp) -> list[HostImage]:
     info = await find(engine, reference)
     if info is None:
-        return [HostImage(error="the host does not have it")]
+        return [HostImage(error="the host does not have it", absent=True)]
     volumes = sorted(info.config.volumes or ()) if info.config is not None else []
     variables = info.config.env if info.config is not None else None
     postgres = [entry for entry in variables or () if _POSTGRES.match(entry)]

@@ -82,6 +82,8 @@ async def _swarm_section(node: ClusterNode) -> dict[str, Any]:
         "Error": node.error,
         "RemoteManagers": peers or None,
     }
+    if kind := node.fault[1]:
+        section["ErrorKind"] = kind
     try:
         manager = node.manager()
     except ClusterError:

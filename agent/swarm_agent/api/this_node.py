@@ -49,7 +49,7 @@ async def level(context: LocalContext) -> Response:
 
 async def quorum(context: LocalContext) -> Response:
     node = context.node
-    return json_response(await node.introspection.quorum(node.error, survey=context.request.flag("survey")))
+    return json_response(await node.introspection.quorum(*node.fault, survey=context.request.flag("survey")))
 
 
 async def recover_quorum(context: LocalContext) -> Response:

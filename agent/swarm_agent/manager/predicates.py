@@ -10,12 +10,13 @@ import enum
 from functools import cached_property
 
 from swarm_agent.model.host.checks import Effect, effect_on
-from swarm_agent.model.objects import Node, Service, Task
+from swarm_agent.model.objects import FeatureLevel, Node, Service, Task
 from swarm_agent.model.routing.router_state import RouterState
 from swarm_agent.model.service.ends import EndCause
 from swarm_agent.model.specs import ServiceSpec
 from swarm_agent.model.states import TaskState
 from swarm_agent.store.view import Reader
+from swarm_client.rules.reasons import FOR_DEPENDENCY
 
 # Tuples, most frequent state first: the scheduler checks every task, and hashing an enum is slower.
 _LIVE = (TaskState.RUNNING, *(state for state in TaskState if state.rank <= TaskState.COMPLETE.rank))
@@ -87,12 +88,18 @@ def is_running(task: Task) -> bool:
 
 
 WAITING = "waiting for "
-"""How the error of a task begins while it waits for a dependency (orchestrator/dependencies.py)."""
+"""Begins the text that says why a task or an update waits."""
 
 
 def is_held(task: Task) -> bool:
     """Whether the task is ready to start and says which dependency it waits for."""
-    return task.status.state is TaskState.READY and task.status.err.startswith(WAITING)
+    return task.status.state is TaskState.READY and task.status.waits(FOR_DEPENDENCY)
+
+
+def stored_level(view: Reader) -> int:
+    """The cluster's feature level; 0 below the first that is stored."""
+    stored = view.get(FeatureLevel, FeatureLevel.ID)
+    return stored.level if stored is not None else 0
 
 
 def has_ended(task: Task) -> bool:

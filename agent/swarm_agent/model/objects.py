@@ -10,6 +10,8 @@ from typing import ClassVar
 
 import msgspec
 
+from swarm_client.rules.reasons import find_wait
+
 from .base import Object, always
 from .report.encryption_stages import EncryptionStage, HostEncryption
 from .report.host_use import HostUse
@@ -113,6 +115,9 @@ class UpdateStatus(Object, frozen=True):
     started_at: str | None = None
     completed_at: str | None = None
     message: str = ""
+    # From level 8 on: whether the message ends with what the update waits for, and the failed wait that has ended it.
+    waiting: bool = False
+    obstacle: str = ""
 
 
 class CheckState(enum.StrEnum):
@@ -218,6 +223,10 @@ class TaskStatus(Object, frozen=True):
     written: list[str] = []  # some files that the task has written to its content (project_folders.py)
     end: ObservedEnd | None = None  # from level 6 on
     start: StartRecord | None = None  # only of a task with `usual_start`
+    wait: str = ""  # from level 8 on: one of reasons.WAITS
+
+    def waits(self, reason: str) -> bool:
+        return find_wait(self.state, self.wait, self.message, self.err) == reason
 
 
 class VolumeClaim(Object, frozen=True):

@@ -62,14 +62,15 @@ class Introspection:
             return LevelReport(CURRENT, membership.state.level if membership is not None else 0)
         return LevelReport(CURRENT, levels.current(view), levels.of_nodes(view))
 
-    async def quorum(self, error: str, *, survey: bool) -> QuorumReport:
+    async def quorum(self, error: str, kind: str = "", *, survey: bool) -> QuorumReport:
         """Whether this host finds a leader, and what a manager knows without one. `error`: /info's."""
         membership = self._membership()
         if membership is None:
-            return QuorumReport(state=self._state(), error=error)
+            return QuorumReport(state=self._state(), error=error, error_kind=kind)
         common = QuorumReport(
             state=self._state(),
             error=error,
+            error_kind=kind,
             node_id=membership.state.node_id,
             cluster_id=membership.state.cluster_id,
             address=membership.state.advertise_addr,

@@ -108,7 +108,7 @@ async def leave(node: Lifecycle, force: bool) -> None:
             if saved := await asyncio.to_thread(node.folder.load):
                 await remove_leftovers(node.host, saved)
         node.membership = node.locked = None
-        node.failure = ""
+        node.failure = node.failure_kind = ""
         if membership is not None:
             await node.end_membership(membership, leave=True)
         await asyncio.to_thread(node.folder.forget)

@@ -41,6 +41,7 @@ from swarm_agent.model.session import ManagerPeer
 from swarm_agent.pki import locking
 from swarm_agent.system.background import end, race, spawn
 from swarm_agent.worker.engine_calls import Engine
+from swarm_client.rules.reasons import CLONE, EXPIRED, REMOVED
 
 from .introspection import Introspection
 from .local_node import Host
@@ -86,17 +87,24 @@ class Lifecycle:
         self.joining: asyncio.Task[None] | None = None
         self._watching: set[asyncio.Task[None]] = set()
         self.rng = random.SystemRandom()
-        self.failure = ""
+        self.failure = self.failure_kind = ""
         self.introspection = Introspection(lambda: self.membership, lambda: str(self.local_state))
 
     @property
     def error(self) -> str:
         """Why this host's membership is broken, and what to do; empty when it works."""
-        if not self.failure and self.membership is not None and self.membership.session.unwanted.is_set():
-            return errors.HOST_REMOVED
-        if not self.failure and self.membership is not None and self.membership.certificates.expired:
-            return self.membership.expiry.problem
-        return self.failure or (self.membership.role.obstacle if self.membership is not None else "")
+        return self.fault[0]
+
+    @property
+    def fault(self) -> tuple[str, str]:
+        """The `error`, and its kind if clients handle it."""
+        if self.failure or self.membership is None:
+            return self.failure, self.failure_kind if self.failure else ""
+        if self.membership.session.unwanted.is_set():
+            return errors.HOST_REMOVED, REMOVED
+        if self.membership.certificates.expired:
+            return self.membership.expiry.problem, EXPIRED
+        return self.membership.role.obstacle, ""
 
     @property
     def local_state(self) -> LocalState:
@@ -275,7 +283,7 @@ class Lifecycle:
             spawn(self._watching, self._drop(membership), "clone")
 
     def _fail_as_clone(self, state: SavedState) -> None:
-        self.failure = clones.explanation(state)
+        self.failure, self.failure_kind = clones.explanation(state), CLONE
         log.error("%s", self.failure)
 
     async def _drop(self, membership: Membership) -> None:

@@ -44,7 +44,7 @@ async def survey_backup(node: Lifecycle, path: str, secret: bytes) -> QuorumRepo
     from . import quorum_backup
 
     saved, _ = await _open_backup(node, path, secret)
-    common = await node.introspection.quorum(node.error, survey=False)
+    common = await node.introspection.quorum(*node.fault, survey=False)
     return await quorum_backup.report(saved, common, node.settings.gossip_port)
 
 

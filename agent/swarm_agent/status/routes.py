@@ -54,7 +54,7 @@ class RouteRows(GroupedRows[RouteRow]):
         """One for each route. Its certificate has another, so that a warning that a user accepts does not hide it."""
         for row in self.troubled():
             yield replace(_problem([row]), id=row.id)
-            if "the certificate of " in row.reason:
+            if row.certificate_due:
                 yield replace(_problem([row]), id=f"{row.id} certificate")
 
 
@@ -70,6 +70,7 @@ def row_of(route: RouteStatus) -> RouteRow:
         reason="; ".join((*route.problems, *route.warnings)),
         issuer=_ISSUERS.get(route.certificate.source, route.certificate.source),
         expires=route.certificate.not_after,
+        certificate_due=route.certificate_due,
     )
 
 

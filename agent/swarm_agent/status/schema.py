@@ -180,6 +180,7 @@ class RouteRow(Shape, frozen=True):
     reason: str
     issuer: str
     expires: str
+    certificate_due: bool = False
 
 
 class DeploymentRow(Shape, frozen=True):

@@ -111,7 +111,7 @@ async def await_setup(tracked: TrackedTask, view: ContainerView, setup: Setup) -
     if tracked.row is not None and not tracked.row.early:  # its scripts may need its own name
         tracked.row = msgspec.structs.replace(endpoint_row(tracked.task, view, active=False), early=True)
         await tracked.host.networks.activate(tracked.row)
-    tracked.report(Decision(Step.REPORT, TaskState.STARTING, SETTING_UP))
+    tracked.report(Decision(Step.REPORT, TaskState.STARTING, SETTING_UP, sets_up=True))
 
     def runs() -> bool:
         return tracked.view is not None and tracked.view.life is view.life

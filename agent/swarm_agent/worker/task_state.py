@@ -40,6 +40,7 @@ class Decision:
     state: TaskState = TaskState.NEW  # to report once the step is done; NEW: nothing
     message: str = ""
     err: str = ""
+    sets_up: bool = False  # the task initialises its empty data
 
 
 @dataclass(frozen=True, slots=True)

@@ -27,7 +27,7 @@ from swarm_agent.model.states import TaskState
 from swarm_agent.system.background import end
 from swarm_agent.system.engine import EngineRefusal, suppress_refusal
 from swarm_agent.volumes.local_volumes import LocalVolumes
-from swarm_client.rules.programs import SETTING_UP
+from swarm_client.rules.reasons import FOR_SETUP
 
 from . import container_config, firewall_errors, task_state
 from .content import ContentCopies
@@ -216,8 +216,9 @@ class TrackedTask:
                 end=self._observe_end(decision),
                 start=self.listeners.record or self.status.start,
             )
-        if decision.message == SETTING_UP and self.view is not None:  # a reported pid would start the dependents
-            status = msgspec.structs.replace(status, container_status=ContainerStatus(container_id=self.view.id))
+        if decision.sets_up and self.view is not None:  # a reported pid would start the dependents
+            container = ContainerStatus(container_id=self.view.id)
+            status = msgspec.structs.replace(status, container_status=container, wait=FOR_SETUP)
         self.status = status
         if decision.state.rank >= TaskState.RUNNING.rank:
             log.info("task %s (%s): %s %s", self.task.id, self.task.name, decision.state, decision.err)
@@ -225,7 +226,8 @@ class TrackedTask:
 
     def report_wait(self, reason: str) -> None:
         if self.status.err != (text := f"Waiting: {reason}"):
-            self.report(Decision(Step.REPORT, self.status.state, self.status.message, text))
+            status = self.status
+            self.report(Decision(Step.REPORT, status.state, status.message, text, status.waits(FOR_SETUP)))
 
     def _observe_end(self, decision: Decision) -> ObservedEnd | None:
         """Return what the reported state and error do not tell about the task's end."""

@@ -25,7 +25,7 @@ def show_losses(client: Client, console: Console, hosts: list[str], as_json: boo
         console.print_json(data=report)
         return
     for one in report["Hosts"]:
-        verb = "are" if "," in one["ID"] or one["Hostname"] == "all hosts" else "is"
+        verb = "are" if "," in one["ID"] or hosts == [ALL] else "is"
         console.print(f"If {to_one_line(one['Hostname'], _LONGEST)} {verb} lost:", style="bold")
         for finding in one["Findings"]:
             severity, text, remedy = (to_one_line(finding[key], _LONGEST) for key in ("Severity", "Text", "Remedy"))

@@ -132,6 +132,10 @@ class SmallNode:
         raise Unavailable(errors.NOT_IN_SWARM)
 
     @property
+    def fault(self):
+        return self.error, ""
+
+    @property
     def introspection(self) -> Introspection:
         return Introspection(lambda: None, lambda: self.local_state)
 

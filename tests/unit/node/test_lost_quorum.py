@@ -123,7 +123,7 @@ async def test_lost_managers_that_return_with_a_quorum_never_lead(group, monkeyp
     assert not leaders and not group["h2"].is_manager
     await group.hosts.stop("h2")
     await group.start("h2")
-    await until(lambda: group["h2"].error == HOST_REMOVED)
+    await until(lambda: group["h2"].fault == (HOST_REMOVED, "removed"))
     with pytest.raises(Unavailable, match=r"removed .*swarm leave --force"):
         group["h2"].manager()
     await group["h2"].leave(force=True)

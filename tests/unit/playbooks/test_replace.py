@@ -95,7 +95,7 @@ def test_a_reinstalled_host_does_not_join_without_a_word_about_its_former_node(f
 
 
 def test_without_a_quorum_it_names_the_recovery(fleet: Fleet) -> None:
-    leaderless = {"failed": True, "msg": "The swarm does not have a leader.", "control_available": False}
+    leaderless = {"failed": True, "leaderless": True, "control_available": False}
     fleet.add("node1", member=True, info=leaderless)
     fleet.add("node2", member=True, dead=True)
     done = fleet.play(*REPLACE)

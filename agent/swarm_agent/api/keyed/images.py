@@ -19,6 +19,7 @@ from swarm_agent.model.errors import BadRequest, Forbidden, NotFound, SilentEngi
 from swarm_agent.model.image.images import BuildNote
 from swarm_agent.model.objects import Node
 from swarm_agent.model.specs import ServiceSpec
+from swarm_client.rules.reasons import CHECK_NAME
 
 from .context import KeyedContext, KeyedHandler
 
@@ -33,7 +34,7 @@ class ImageRefused(Forbidden):
     def __init__(self, context: KeyedContext, reference: str, reason: str, advice: str = "") -> None:
         self._grant = "" if advice else f"image={repository(reference)[:300]}"
         advice = advice or (
-            f"Check the name and the registry login. An administrator can allow the cluster's copy with "
+            f"{CHECK_NAME} and the registry login. An administrator can allow the cluster's copy with "
             f"--allow {self._grant}"
         )
         super().__init__(

@@ -14,11 +14,13 @@ from msgspec.structs import replace
 
 from swarm_agent.model import levels
 from swarm_agent.model.host import disks, reboots
+from swarm_agent.model.levels import CURRENT, V0_10
 from swarm_agent.model.objects import AgentDescription, ContainerStatus, NodeDescription, TaskStatus
 from swarm_agent.model.report.encryption_stages import MAX_SILENT
 from swarm_agent.model.service.ends import OF_HOSTS
 from swarm_agent.model.session import DataPath, Hello
 from swarm_agent.model.volume.project_folders import MAX_WRITTEN
+from swarm_client.rules.reasons import WAITS
 from swarm_client.rules.words import to_one_line
 
 MAX_TEXT = 2000
@@ -56,7 +58,7 @@ class RateLimit:
         self._free_at.pop(node_id, None)
 
 
-def status(report: TaskStatus, stamp: str) -> TaskStatus:
+def status(report: TaskStatus, stamp: str, level: int = CURRENT) -> TaskStatus:
     """Return the status with truncated texts and the leader's timestamp in place of the node's. Raises
     ValueError if the container's status or a port is out of range."""
     container, ports = report.container_status or ContainerStatus(), report.port_status.ports
@@ -71,6 +73,8 @@ def status(report: TaskStatus, stamp: str) -> TaskStatus:
     if (start := report.start) is not None:
         is_small = len(start.addresses) <= MAX_LISTENERS and all(len(text) <= MAX_ADDRESS for text in start.addresses)
         report = replace(report, start=start if is_small and start.seconds in _INT32 else None)
+    if report.wait and (report.wait not in WAITS or level < V0_10):
+        report = replace(report, wait="")
     written = list(map(_truncate, report.written[:MAX_WRITTEN]))
     return replace(
         report, timestamp=stamp, message=_truncate(report.message), err=_truncate(report.err), written=written

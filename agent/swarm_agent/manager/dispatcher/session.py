@@ -23,6 +23,7 @@ from msgspec.structs import replace
 
 from swarm_agent.manager.control import levels
 from swarm_agent.manager.feeds import HostReports
+from swarm_agent.manager.predicates import stored_level
 from swarm_agent.model.errors import reason_of
 from swarm_agent.model.levels import of_node, too_old
 from swarm_agent.model.network import overlaps
@@ -257,7 +258,7 @@ class Session:
         """Queue the status updates for writing. Those about tasks of other nodes are dropped."""
         view, stamp = self._context.store.view(), rfc3339(self._context.clock())
         own = [it for it in statuses.updates if (task := view.get(Task, it.task_id)) and task.node_id == self.node_id]
-        checked = [(update.task_id, reported.status(update.status, stamp)) for update in own]
+        checked = [(update.task_id, reported.status(update.status, stamp, stored_level(view))) for update in own]
         for task_id, status in checked:
             self._context.reports.add(self.node_id, task_id, status)
 

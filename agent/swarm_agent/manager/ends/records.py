@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from swarm_agent.manager.predicates import stored_level
 from swarm_agent.model.levels import V0_8
-from swarm_agent.model.objects import FeatureLevel, Node, Service, Task
+from swarm_agent.model.objects import Node, Service, Task
 from swarm_agent.model.service.ends import EndCause, EndRecord, EndSubject
 from swarm_agent.model.service.extensions import CRON
 from swarm_agent.model.service.runs import RUN_OF, stack_in
@@ -21,8 +22,7 @@ MAX_NAME = 100  # characters of a host's name
 
 def is_recording(view: Reader) -> bool:
     """Whether the cluster's level allows causes and records."""
-    stored = view.get(FeatureLevel, FeatureLevel.ID)
-    return stored is not None and stored.level >= V0_8
+    return stored_level(view) >= V0_8
 
 
 def read_records(view: Reader, name: str, stack: str) -> list[EndRecord]:

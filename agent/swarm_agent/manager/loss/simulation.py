@@ -26,6 +26,7 @@ from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import rfc3339
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader, Tables, creations
+from swarm_client.rules.reasons import FOR_DEPENDENCY
 from swarm_client.rules.words import join_names
 
 BATCH = 1000
@@ -161,7 +162,7 @@ def _start(tx: Tx, task_id: str, now: int) -> bool:
         return False
     wait = Gate(tx, service, tx.find(Task, service_id=service.id), now).wait(task)
     if wait is not None and wait.until is None:
-        tx.update(replace(task, status=replace(task.status, err=str(wait))))
+        tx.update(replace(task, status=replace(task.status, err=str(wait), wait=FOR_DEPENDENCY)))
         return False
     tx.update(replace(task, status=TaskStatus(timestamp=tx.now, state=TaskState.RUNNING)))
     return True

@@ -6,9 +6,9 @@ from collections.abc import Mapping
 
 from msgspec.structs import replace
 
-from swarm_agent.manager.predicates import UpdatePhase, has_ended, is_live
+from swarm_agent.manager.predicates import UpdatePhase, has_ended, is_live, stored_level
 from swarm_agent.model.levels import V0_9
-from swarm_agent.model.objects import FeatureLevel, FormerRoutes, Service, Task, UpdateStatus
+from swarm_agent.model.objects import FormerRoutes, Service, Task, UpdateStatus
 from swarm_agent.model.routing.route_rules import GUARDS
 from swarm_agent.model.routing.routes import DeclaredRoute, routing
 from swarm_agent.model.routing.versions import (
@@ -26,8 +26,7 @@ from .tasks import age_order, is_dirty
 
 def is_routed_by_version(view: Reader, service: Service) -> bool:
     """Return whether the service belongs to a Compose project, and all agents can tell its versions apart."""
-    level = view.get(FeatureLevel, FeatureLevel.ID)
-    return follows_compose(service.spec.labels) and level is not None and level.level >= V0_9
+    return follows_compose(service.spec.labels) and stored_level(view) >= V0_9
 
 
 def keep_former_routes(view: Reader, before: Service, after: Service) -> Service:

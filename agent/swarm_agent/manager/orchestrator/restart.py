@@ -34,15 +34,18 @@ from swarm_agent.manager.predicates import (
     is_running,
     node_is_lost,
     still_stops,
+    stored_level,
     update_state,
     was_assigned,
 )
 from swarm_agent.model.host.reboots import is_rebooting
+from swarm_agent.model.levels import V0_10
 from swarm_agent.model.objects import Service, Task
 from swarm_agent.model.service.ends import EndCause
 from swarm_agent.model.service.extensions import follows_compose, is_compose_job
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import rfc3339
+from swarm_client.rules.reasons import FOR_DEPENDENCY
 
 from .attempts import should_restart
 from .defaults import STOP_TIMEOUT, restart_policy, update_config
@@ -143,7 +146,8 @@ def _awaits_dependencies(plan: ServicePlan, task: Task) -> bool:
     wait = plan.wait(task)
     reason = str(wait) if wait is not None else ""
     if task.status.err != reason and (reason or is_held(task)):
-        plan.change(task, status=replace(task.status, err=reason))
+        kind = FOR_DEPENDENCY if reason and stored_level(plan.tx) >= V0_10 else ""
+        plan.change(task, status=replace(task.status, err=reason, wait=kind))
     return wait is not None
 
 

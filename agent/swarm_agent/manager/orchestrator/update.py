@@ -45,9 +45,11 @@ from swarm_agent.manager.predicates import (
     has_ended,
     is_live,
     is_running,
+    stored_level,
     update_state,
     was_assigned,
 )
+from swarm_agent.model.levels import V0_10
 from swarm_agent.model.objects import CheckState, Task, UpdateStatus, Version
 from swarm_agent.model.service.extensions import place_within
 from swarm_agent.model.specs import UpdateConfig
@@ -106,7 +108,7 @@ def _check_tasks(plan: ServicePlan, slots: Callable[[], Slots], memory: UpdateMe
         return
     job = plan.gate.for_jobs
     if job is not None and job.failed and any(plan.is_outdated(task) for task in plan.tasks.values()):
-        _pause_or_roll_back(plan, status, config, f"while {job}")
+        _pause_or_roll_back(plan, status, config, f"while {job}", str(job) if stored_level(plan.tx) >= V0_10 else "")
         return
     _remember(plan, status.started_at, memory)
     for task in plan.tasks.values():
@@ -181,7 +183,8 @@ def plan_update(plan: ServicePlan, slots: Slots, memory: UpdateMemory, answers: 
         message = "rollback completed" if rollback else "update completed"
         if why := status.message.partition(STOP_FIRST)[2]:
             message += f"; tasks were replaced stop-first, because {why}"
-        plan.change_service(update_status=replace(status, state=state, completed_at=plan.now_text, message=message))
+        status = UpdateStatus(state=state, started_at=status.started_at, completed_at=plan.now_text, message=message)
+        plan.change_service(update_status=status)
 
 
 def _make_way(plan: ServicePlan, slots: Slots, made: Mapping[SlotKey, Task]) -> str:
@@ -207,7 +210,7 @@ def _annotate(plan: ServicePlan, status: UpdateStatus, wait: Wait | str | None, 
     if wait is not None:
         message += f"; {wait}"
     if message != status.message and status.state in ACTIVE:
-        status = replace(status, message=message)
+        status = replace(status, message=message, waiting=wait is not None and stored_level(plan.tx) >= V0_10)
         plan.change_service(update_status=status)
     return status
 
@@ -294,12 +297,12 @@ def _not_placed(task: Task, deadline: int) -> str:
     return f"because task {task.id} found no node within {seconds} s: {task.status.err or task.status.message}"
 
 
-def _pause_or_roll_back(plan: ServicePlan, status: UpdateStatus, config: UpdateConfig, why: str) -> None:
-    """Apply the failure action: roll back or pause. A failed rollback is always paused."""
+def _pause_or_roll_back(plan: ServicePlan, status: UpdateStatus, config: UpdateConfig, why: str, job: str = "") -> None:
+    """Apply the failure action: roll back or pause. A failed rollback is always paused. `job`: its obstacle."""
     service = plan.service
     rollback = status.state == UpdatePhase.ROLLBACK_STARTED
     if config.failure_action == "rollback" and not rollback and service.previous_spec is not None:
-        check = service.answer_check
+        check, ended = service.answer_check, UpdateStatus(message=f"update rolled back {why}", obstacle=job)
         plan.change_service(
             answer_check=check if check is not None and check.state is CheckState.FAILED else None,
             spec=service.previous_spec,
@@ -307,15 +310,13 @@ def _pause_or_roll_back(plan: ServicePlan, status: UpdateStatus, config: UpdateC
             spec_version=service.previous_spec_version or Version(index=service.version.index + 1),
             previous_spec=None,
             previous_spec_version=None,
-            update_status=UpdateStatus(
-                state=UpdatePhase.ROLLBACK_STARTED, started_at=plan.now_text, message=f"update rolled back {why}"
-            ),
+            update_status=replace(ended, state=UpdatePhase.ROLLBACK_STARTED, started_at=plan.now_text),
         )
         plan.change_service(former_routes=keep_former_routes(plan.tx, service, plan.service).former_routes)
         return
     word = "rollback" if rollback and config.failure_action == "rollback" else "update"
     state = UpdatePhase.ROLLBACK_PAUSED if rollback else UpdatePhase.PAUSED
-    paused = UpdateStatus(state=state, started_at=status.started_at, message=f"{word} paused {why}")
+    paused = UpdateStatus(state=state, started_at=status.started_at, message=f"{word} paused {why}", obstacle=job)
     plan.change_service(update_status=paused)
 
 

@@ -36,6 +36,7 @@ from swarm_agent.model.routing.answer_checks import (
 )
 from swarm_agent.model.service.extensions import ANSWER_CHECK, START_WITHIN_COMPOSE, start_within
 from swarm_agent.model.times import SECOND
+from swarm_client.rules.reasons import IF_EXPECTED
 from swarm_client.rules.words import format_count, to_one_line
 
 PATIENCE = 5
@@ -110,7 +111,7 @@ def summarize(judgements: Sequence[Judgement]) -> Judgement:
 
 def add_remedy(evidence: str) -> str:
     """Return the evidence of a failed check, with the way out of a false alarm."""
-    return f"{evidence} (if that is expected, set the label {ANSWER_CHECK} to another path or to off)"
+    return f"{evidence}{IF_EXPECTED}, set the label {ANSWER_CHECK} to another path or to off)"
 
 
 def read_start_seconds(service: Service) -> float:

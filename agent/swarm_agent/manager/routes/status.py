@@ -59,6 +59,7 @@ class _Findings:
         self.faults: list[str] = []
         self.waits: list[str] = []
         self.warnings: list[str] = []
+        self.is_partial = self.is_certificate_due = False
 
     def add(self, text: str, *, fatal: bool) -> None:
         if text:
@@ -151,6 +152,8 @@ class RouteFacts:
             guards=[name for name in GUARDS if getattr(wanted.rules, name)],
             redirect=wanted.rules.redirect,
             maintenance=bool(reminders),
+            partial=found.is_partial,
+            certificate_due=found.is_certificate_due,
         )
 
     def _judge_error_page(self, found: _Findings, service: Service, name: str) -> None:
@@ -198,6 +201,7 @@ class RouteFacts:
                 hosts_by_problem.setdefault(problem, []).append(hostname)
         if route_messages.NO_ADDRESS in hosts_by_problem and self._have_addresses(working, service):
             found.waits.append(_unconfirmed(hosts_by_problem.pop(route_messages.NO_ADDRESS), "networks"))
+        found.is_partial = bool(hosts_by_problem) or len(working) < len(self.routers)
         everywhere = sum(map(len, hosts_by_problem.values())) == len(reports)
         for problem, hosts in hosts_by_problem.items():
             text = problem if len(hosts) == len(reports) else f"router {', '.join(hosts)}: {problem}"
@@ -222,7 +226,7 @@ class RouteFacts:
         found.add(record.doubt, fatal=False)
         if record.chain and not is_valid:
             found.faults.append(f"the certificate of {host} expired at {_moment(record.not_after)}")
-        if error and error != record.misdirected:
+        if is_failing := error not in ("", record.misdirected):
             waits = error == record.error and record.retry_at > self._now
             retry = f"; next attempt at {_moment(record.retry_at)}" if waits else ""
             what = f"the certificate of {host} cannot be renewed" if record.chain else f"{host} has no certificate"
@@ -233,7 +237,9 @@ class RouteFacts:
             text = f"the CA could not validate {host} yet, and tries again: {record.order.setback}"
             (found.warnings if is_valid else found.waits).append(text)
         left = record.not_after - self._now
-        if is_valid and source is Provenance.SECRET and left < EXPIRES_SOON and record.renew_at <= self._now:
+        ends_soon = is_valid and source is Provenance.SECRET and left < EXPIRES_SOON and record.renew_at <= self._now
+        found.is_certificate_due = bool(record.chain) and (ends_soon or not is_valid or is_failing)
+        if ends_soon:
             days = format_count(left // DAY, "day")
             found.warnings.append(
                 f"the certificate of {host} expires in {days}: name a new certificate in {routes.CERTIFICATE}"
@@ -290,8 +296,7 @@ def sentences(view: Reader, obj: Service | Task | Node, now: int) -> list[str]:
     for route in facts.of_service(obj):
         cert = route.certificate
         valid = f", with a certificate from {cert.issuer} until {cert.not_after}" if cert.state == "valid" else ""
-        is_partial = route.state == "ready" and any(warning.startswith("router ") for warning in route.warnings)
-        state = "ready only on some routers" if is_partial else route.state
+        state = "ready only on some routers" if route.state == "ready" and route.partial else route.state
         told += [f"https://{route.host}{route.path} is {state}{valid}", *route.problems, *route.warnings]
     return list(dict.fromkeys(told))
 

@@ -23,13 +23,15 @@ from msgspec.structs import replace
 from swarm_agent.manager.predicates import accepts_tasks, is_live, is_unfit, was_assigned
 from swarm_agent.manager.reconcile.core_loop import CoreLoop
 from swarm_agent.model.host.checks import refusals
-from swarm_agent.model.objects import Node, Task, TaskStatus
+from swarm_agent.model.levels import V0_10
+from swarm_agent.model.objects import FeatureLevel, Node, Task, TaskStatus
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import rfc3339
 from swarm_agent.model.volume.volume_labels import local_mounts
 from swarm_agent.model.volume.volumes import HostVolumes, Volume
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Change
+from swarm_client.rules.reasons import FOR_NODE
 
 from . import generic_resources
 from .filters import Demand, explain, objections
@@ -68,6 +70,7 @@ class SchedulerCore:
         self._queued: OrderedDict[GroupKey, dict[str, Task]] = OrderedDict()
         self._blocked: dict[GroupKey, dict[str, Task]] = {}
         self._retry_due = False
+        self._level = 0
 
     def apply(self, changes: Iterable[Change], now: int) -> None:
         for change in changes:
@@ -77,6 +80,8 @@ class SchedulerCore:
             self._homes.apply(change)
             if change.kind is Task:
                 self._requeue(change.old, change.new)
+            elif change.kind is FeatureLevel and change.new is not None:
+                self._level = change.new.level
 
     def _requeue(self, old: Task | None, new: Task | None) -> None:
         """Replace a task's version in the queues. A blocked task stays blocked if it shows the reason."""
@@ -168,7 +173,7 @@ class SchedulerCore:
             return placed
         reasons = explain(map(demand.refuses, self.nodes.nodes.values()))
         text = f"no suitable node ({reasons})" if reasons else "no suitable node"
-        return placed + self._block(tasks[len(placed) :], text, stamp)
+        return placed + self._block(tasks[len(placed) :], text, stamp, FOR_NODE if self._level >= V0_10 else "")
 
     def _assign(self, task: Task, info: NodeInfo, demand: Demand, message: str, stamp: str) -> Task:
         given = generic_resources.claim(info.free_generic(), demand.generic) if demand.generic else []
@@ -178,11 +183,11 @@ class SchedulerCore:
         self._ledger.note(task)
         return task
 
-    def _block(self, tasks: list[Task], reason: str, stamp: str) -> list[Task]:
+    def _block(self, tasks: list[Task], reason: str, stamp: str, wait: str = "") -> list[Task]:
         """Block tasks of one group. Returns new versions of those that do not show the reason as their error yet."""
         group = self._blocked.setdefault(_group(tasks[0]), {})
         reports = [
-            replace(task, status=replace(task.status, timestamp=stamp, err=reason))
+            replace(task, status=replace(task.status, timestamp=stamp, err=reason, wait=wait))
             for task in tasks
             if task.status.err != reason
         ]
@@ -225,7 +230,7 @@ class Scheduler(CoreLoop):
     """Assigns pending tasks to nodes while this manager leads."""
 
     NAME = "scheduler"
-    KINDS = (Node, Volume, HostVolumes, Task)
+    KINDS = (Node, Volume, HostVolumes, FeatureLevel, Task)
     CORE = SchedulerCore
 
     def still_right(self, tx: Tx, obj: Task) -> bool:

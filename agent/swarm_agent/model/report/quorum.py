@@ -97,6 +97,7 @@ class QuorumReport(Object, frozen=True):
 
     state: str = always(str)  # /info's LocalNodeState
     error: str = always(str)
+    error_kind: str = ""  # see swarm_client/rules/reasons.py
     node_id: str = always(str)
     cluster_id: str = always(str)
     address: str = always(str)  # host:port of its management plane, if it is or becomes a manager

@@ -33,6 +33,8 @@ class RouteStatus(Object, frozen=True):
     guards: list[str] = always(list)  # of allow, basic_auth and forward_auth
     redirect: str = always(str)
     maintenance: bool = False  # visitors get the maintenance page
+    partial: bool = False  # some routers cannot serve it
+    certificate_due: bool = False  # its certificate has expired, or will unless somebody acts
 
 
 class RouterStatus(Object, frozen=True):

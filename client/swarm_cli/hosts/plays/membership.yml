@@ -9,7 +9,7 @@
       swarm.cluster.swarm_info:
       check_mode: true
       register: membership
-      failed_when: membership is failed and 'leader' not in membership.msg  # a manager without a quorum is a member
+      failed_when: membership is failed and not membership.leaderless | default(false)  # such a manager is a member
 
     - name: Note the membership
       ansible.builtin.set_fact:

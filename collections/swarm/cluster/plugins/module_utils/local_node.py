@@ -18,12 +18,12 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.err
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.levels import lacks_call
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.polling import poll, retry_request
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.cluster import (
-    is_clone,
     manager_addrs,
     node_summary,
     read_membership,
 )
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules import levels
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.reasons import CLONE, EXPIRED, read_fault
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.remedies import Action
 
 # Options for creating or joining a cluster.
@@ -35,11 +35,6 @@ MEMBERSHIP_SPEC = {
     "cluster_id": {"type": "str"},
     "allow": {"type": "list", "elements": "str", "default": []},
 }
-
-
-def is_expired(swarm: dict) -> bool:
-    """Whether the Swarm section of /info says that the node's certificate has expired."""
-    return (swarm.get("Error") or "").startswith("Swarm certificates have expired.")
 
 
 def removal_problem(nodes, node_id):
@@ -109,10 +104,10 @@ class LocalNode(Declaration):
         `published_ports` is from swarm_join_token_info, for the token's role."""
         remotes = self.params["remote_addrs"] or []
         swarm = self.swarm()
-        if is_clone(swarm) and remotes and token:
+        if read_fault(swarm) == CLONE and remotes and token:
             self._check_ports(published_ports, is_copy=True)
             self._drop_copied_identity()
-        elif is_expired(swarm) and remotes and token:
+        elif read_fault(swarm) == EXPIRED and remotes and token:
             self._replace_certificate(remotes, token)
             return
         elif self.state(swarm) == "pending" and swarm.get("NodeID") and remotes:
@@ -169,7 +164,7 @@ class LocalNode(Declaration):
         try:
             self.client.post("/swarm/join", {"RemoteAddrs": remotes, "JoinToken": token})
         except ApiError as error:
-            if is_expired(self.swarm()):  # otherwise a manager was faster by itself, or only the session is late
+            if read_fault(self.swarm()) == EXPIRED:  # otherwise a manager was faster, or only the session is late
                 if error.kind == Kind.ALREADY_MEMBER:
                     raise ClientError(
                         f"the certificate has expired, and the agent is too old to replace it; "

@@ -93,6 +93,11 @@ cluster_id:
   type: str
   returned: always
   sample: 1n7m9p3r5t2v4x6z8b0d1f3h5
+leaderless:
+  description: Whether the module has failed because the managers have no leader.
+  type: bool
+  returned: failure
+  sample: true
 node_ids:
   description: IDs of all nodes. Empty if the host is not a manager.
   type: list
@@ -147,21 +152,21 @@ services:
 import socket
 
 from ansible_collections.swarm.cluster.plugins.module_utils import agent_python
-from ansible_collections.swarm.cluster.plugins.module_utils.local_node import is_expired
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC, Client
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import (
     ApiError,
     ClientError,
+    Kind,
     Unreachable,
 )
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.cluster import (
-    is_clone,
     manager_addrs,
     node_summary,
     read_membership,
     service_summary,
 )
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.routes import read_routers
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.reasons import CLONE, EXPIRED, read_fault
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_module import SwarmModule
 
 
@@ -171,14 +176,14 @@ def gather(client, info, services):
     try:
         listed = client.get("/nodes") if manager else []
     except ApiError:
-        if not is_expired(info):
+        if read_fault(info) != EXPIRED:
             raise
         manager, listed = False, []  # no leader accepts it; it may have been demoted meanwhile
     nodes = [node_summary(node) for node in listed]
     result = {
         "local_state": info.get("LocalNodeState") or "inactive",
-        "clone": is_clone(info),
-        "expired": is_expired(info),
+        "clone": read_fault(info) == CLONE,
+        "expired": read_fault(info) == EXPIRED,
         "error": info.get("Error") or "",
         "control_available": manager,
         "node_id": info.get("NodeID") or "",
@@ -210,7 +215,7 @@ def main():
             module.warn(f"{socket.gethostname()}: {cause}")
         result = gather(client, {"LocalNodeState": "absent"}, module.params["services"])
     except ClientError as error:
-        module.fail_json(msg=str(error))
+        module.fail_json(msg=str(error), leaderless=error.kind in (Kind.ELECTION, Kind.LEADER_LOST))
     module.exit_json(changed=False, **result)
 
 

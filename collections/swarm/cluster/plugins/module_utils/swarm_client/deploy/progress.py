@@ -13,7 +13,7 @@ from ..resources.patch import labels_of, read
 from ..resources.rollout import current_run
 from ..resources.routes import HOST_LABEL
 from ..resources.service_values import mode_of
-from ..rules import job_labels
+from ..rules import job_labels, reasons
 from ..rules.programs import SETTING_UP
 from ..rules.values import SECOND
 
@@ -105,8 +105,7 @@ def is_early(task: Json) -> bool:
 
 def is_setting_up(task: Json) -> bool:
     """Return whether a task's database initialises its empty data."""
-    is_starting = (task["Status"]["State"], task["DesiredState"]) == ("starting", "running")
-    return is_starting and task["Status"].get("Message") == SETTING_UP
+    return bool(task["DesiredState"] == "running" and reasons.read_wait(task) == reasons.FOR_SETUP)
 
 
 def awaits_turn(task: Json) -> bool:
@@ -244,7 +243,7 @@ class Watch:
         if self.must_end and ended == FAILED:
             return FAILED, "the smoke test failed"
         # No task tells of a failed dependency, and the end of the rollback replaces this message.
-        self._obstacle = (read(service, "UpdateStatus.Message") or "").partition(" while ")[2] or self._obstacle
+        self._obstacle = reasons.read_obstacle(service.get("UpdateStatus") or {}) or self._obstacle
         if verdict.kind == rollout.FAILED:
             return FAILED, rollout.ENDED_BADLY[update] + (f" while {self._obstacle}" if self._obstacle else "")
         if update == "rollback_started":
@@ -315,9 +314,8 @@ def collect_settled_ids(tasks: list[Json], now: str) -> frozenset[str]:
 
 def _describe_wait(service: Json, tasks: list[Json], earlier: frozenset[str]) -> str:
     """Say what the newest task that is not running does or waits for."""
-    message = read(service, "UpdateStatus.Message") or ""
-    if "waiting for" in message:
-        return str(message)
+    if reasons.is_update_waiting(update := service.get("UpdateStatus") or {}):
+        return str(update["Message"])
     others = [task for task in tasks if task["Status"]["State"] not in ("running", "shutdown", "complete")]
     others = [task for task in others if task["ID"] not in earlier]
     if not others:

@@ -14,6 +14,7 @@ from ..api.answers import Json
 from ..api.errors import ClientError
 from ..api.polling import Tell
 from ..api.reading import Access
+from ..rules.reasons import omit_advice
 from .changes import Change, Plan, Remove
 from .deployed import read_deployed
 from .desired import Options
@@ -130,12 +131,8 @@ def describe_forward(back: Move, forward: Move) -> list[str]:
     """Return the lines that say why the services have the newer version, and how the site is."""
     evidence = back.site.evidence if back.site else back.rollout.statuses[back.rollout.culprit].evidence
     lines = [
-        f"going back was worse, because the old version does not work after the migration: {_omit_remedy(evidence)}"
+        f"going back was worse, because the old version does not work after the migration: {omit_advice(evidence)}"
     ]
     names = ", ".join(service["Spec"]["Name"] for service in forward.rollout.services.values())
     lines.append(f"went forward again to the newer version{f': {names}' if names else ''}")
     return [*lines, *([f"not all services did: {forward.cause}"] if forward.error else []), *forward.lines]
-
-
-def _omit_remedy(evidence: str) -> str:
-    return evidence.partition(" (if that is expected")[0]

@@ -9,13 +9,13 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from ..api.answers import Json
+from ..rules.reasons import REMOVED, read_fault
 from ..rules.remedies import DISASTERS_PAGE, Action, advise_verb
 from ..rules.words import format_age, parse_stamp
 from .recovery_plan import describe_backup
 
 FORCE, RESUME, FORGET = "force", "resume", "forget"
 _OUTSIDE = ("absent", "inactive")
-_REMOVED = "this host was removed from its cluster"
 
 
 class Refusal(Exception):
@@ -65,9 +65,7 @@ class Survey:
 
     def __init__(self, reports: Mapping[str, Json], addresses: Mapping[str, list[str]]) -> None:
         self.reports, self.addresses = dict(sorted(reports.items())), addresses
-        self.members = {
-            name: it for name, it in self.reports.items() if it["NodeID"] and not it["Error"].startswith(_REMOVED)
-        }
+        self.members = {name: it for name, it in self.reports.items() if it["NodeID"] and read_fault(it) != REMOVED}
         dismissed = {raft for it in self.members.values() for raft in it.get("Recovery", {}).get("Dismissed", ())}
         with_log = {name: it for name, it in self.members.items() if "Position" in it}
         self.former = {name: it for name, it in with_log.items() if it["Position"]["RaftID"] in dismissed}
@@ -261,7 +259,7 @@ class Survey:
             is_lost = any(self._is_host_of(name, node) for node in lost)
             return is_lost and not any(self._is_host_of(name, node) for node in others)
 
-        answering = {name for name, report in self.reports.items() if not report["Error"].startswith(_REMOVED)}
+        answering = {name for name, report in self.reports.items() if read_fault(report) != REMOVED}
         return [name for name in sorted(self.addresses) if name not in answering and is_only_lost(name)]
 
     def _list_warnings(self, lost: list[Json], nodes: list[Json]) -> list[str]:

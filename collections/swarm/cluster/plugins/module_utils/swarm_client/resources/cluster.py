@@ -39,11 +39,6 @@ def manager_addrs(swarm: dict) -> list[str]:
     return sorted(peer["Addr"] for peer in swarm.get("RemoteManagers") or [])
 
 
-def is_clone(swarm):
-    """Whether the Swarm section of /info says that the host has a copy of another host's identity."""
-    return (swarm.get("Error") or "").startswith("this host is a clone of node ")
-
-
 def find_node(nodes, name):
     """Return the node with this id or hostname, or None.
 

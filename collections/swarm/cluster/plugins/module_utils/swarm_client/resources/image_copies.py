@@ -8,11 +8,11 @@ from ..api.answers import Json
 from ..api.client import Client
 from ..api.errors import ClientError
 from ..api.polling import poll
+from ..rules.reasons import lacks_image
 from .service_values import image_name
 
 PATH = "/swarm-agent/v1/images"
 DONE = "done"
-_ABSENT = "the host does not have it"  # each other error leaves that open
 
 
 def list_image_hosts(client: Client, name: str) -> list[Json]:
@@ -22,7 +22,7 @@ def list_image_hosts(client: Client, name: str) -> list[Json]:
 
 def describe_silence(hosts: Iterable[Json]) -> str:
     """Return the hosts that are up and have not said whether they have an image, with their reasons; or ""."""
-    silent = (it for it in hosts if it.get("Ready") and it.get("Error", _ABSENT) != _ABSENT)
+    silent = (it for it in hosts if it.get("Ready") and "Error" in it and not lacks_image(it))
     return "; ".join(f"{it['Hostname']}: {it['Error']}" for it in silent)
 
 

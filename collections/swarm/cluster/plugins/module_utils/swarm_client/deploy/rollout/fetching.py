@@ -17,6 +17,7 @@ from ...resources.service import IMAGE, PLATFORMS, Services, platforms_of
 from ...resources.service_values import image_name
 from ...rules.findings import Finding
 from ...rules.grants import ACCESS
+from ...rules.reasons import omit_advice
 from ..changes import NO_IMAGE, UNCERTAIN_IMAGE, BackUp, DeclareService, Plan, Remove
 from ..data.new_volumes import stops_a_task
 from ..desired import Desired, Options
@@ -161,7 +162,7 @@ def find_failed_pulls(services: Services, desired: Desired, state: State, option
         name = image_name(declared)
         error = services.failures.get(name)
         if error and _may_be_in_registry(name, error, is_pinned="@" in image.reference):
-            reason = error.reason.partition(". Check the name")[0].rstrip(".")  # no grant gets a newer build
+            reason = omit_advice(error.reason).rstrip(".")  # no grant gets a newer build
             remedy = "Check the registry and your `docker login`, or leave out --pull. No service was changed."
             fact = desired.prefix_place(short, "Image", f"cannot look up the newest build of {name}: {reason}")
             yield Finding(NO_IMAGE, name, fact, remedy)

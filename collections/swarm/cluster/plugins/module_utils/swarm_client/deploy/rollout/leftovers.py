@@ -12,6 +12,7 @@ from ...api.answers import Json
 from ...resources.patch import labels_of, read
 from ...resources.rollout import current_run
 from ...resources.service_values import mode_of
+from ...rules.reasons import FOR_NODE, read_wait
 from .. import progress
 from ..changes import DeclareService
 
@@ -36,7 +37,7 @@ class Withdrawal:
 def plan_withdrawal(change: DeclareService, service: Json, tasks: list[Json]) -> Withdrawal | None:
     """Return the step that ends the unplaced tasks of a change, if it has any. `tasks` have the newest spec."""
     wanted = [task for task in current_run(service, tasks) if task["DesiredState"] not in ("shutdown", "remove")]
-    placed = [task for task in wanted if not _is_unplaced(task)]
+    placed = [task for task in wanted if read_wait(task) != FOR_NODE]
     if placed == wanted or progress.is_rolled_back(service) or progress.CRON_LABEL in labels_of(service):
         return None
     mode = mode_of(service["Spec"])
@@ -57,7 +58,3 @@ def describe_withdrawal(change: DeclareService, withdrawal: Withdrawal) -> str:
     if withdrawal.step is Step.LEAVE:
         return f"{fact}, because a task still waits for a host; correct the service or remove it"
     return f"{fact}, so that no waiting task takes the resources of another service later"
-
-
-def _is_unplaced(task: Json) -> bool:
-    return task["Status"]["State"] == "pending" and "no suitable node" in task["Status"].get("Err", "")

@@ -13,6 +13,7 @@ from ...api.polling import Tell, ignore
 from ...api.waits import explain_wait
 from ...resources.patch import labels_of, read
 from ...resources.rollout import Stability
+from ...rules.reasons import counts_requests
 from .. import progress
 from ..changes import BackUp, BuildImage, DeclareService, Plan, Remove, describe_migrations
 from ..checks.variables import mask_log_line
@@ -387,7 +388,7 @@ class Rollout:
     def _make_failure(self, short: str, cause: str) -> ClientError:
         self.culprit, stack = short, self._state.stack
         # The cluster's evidence counts the visitors' requests, but only the routers' logs have their paths.
-        is_of_visitors = self.has_bad_answers() and " request" in cause
+        is_of_visitors = self.has_bad_answers() and counts_requests(cause)
         requests = (
             describe_failed_requests(self._client, stack, self._applier.read_start_time()) if is_of_visitors else []
         )

@@ -15,7 +15,8 @@ from ..api.failover import write_once
 from ..api.polling import poll
 from ..api.waits import explain_wait
 from ..resources import history
-from ..resources.previews import LEVEL, PATH, PreviewTarget, find_preview, find_setup, make_request
+from ..resources.previews import PATH, PreviewTarget, find_preview, find_setup, make_request
+from ..rules import levels
 from ..rules.words import format_stamp
 from .changes import Plan
 from .deployment import Deployment, Outcome
@@ -58,7 +59,7 @@ class PreviewSteps:
             with contextlib.suppress(ClientError):  # the first error matters
                 found = find_preview(self._client, self._stack)
                 is_removed = found is None or found["IsRemoved"]
-                if is_new and not is_removed and not history.read_history(self._client, self._stack, LEVEL):
+                if is_new and not is_removed and not history.read_history(self._client, self._stack, levels.PREVIEWS):
                     self._client.delete(join_path(PATH, self._stack))
             if is_removed:
                 raise ClientError(f"preview {self._target['branch']} was removed during this deployment") from None

@@ -5,10 +5,11 @@ from __future__ import annotations
 import time
 from dataclasses import replace
 
-from ..resources import history, logs, repositories
+from ..resources import history, repositories
 from ..resources.origins import Lineage
 from ..resources.stack_variables import list_variables
-from ..rules.variable_expiry import EXPIRY_LEVEL, EXPIRY_NOTICE
+from ..rules import levels
+from ..rules.variable_expiry import EXPIRY_NOTICE
 from .changes import Plan
 from .deployment import Deployment
 from .phases.building import build_and_plan, build_release, plan_and_fetch
@@ -38,9 +39,9 @@ def remove_stack(deployment: Deployment) -> None:
         with report_kills(deployment):
             _submit_changes(deployment, release.plan, lock)
         client, state = deployment.client, release.state
-        if state.history or (release.plan.changes and state.level >= logs.LEVEL):
+        if state.history or (release.plan.changes and state.level >= levels.KEPT_LOGS):
             history.delete_history(client, state.stack)
-        if state.history and state.level >= EXPIRY_LEVEL and list_variables(client, state.stack):
+        if state.history and state.level >= levels.VARIABLE_EXPIRY and list_variables(client, state.stack):
             deployment.outcome.warnings.append(f"the stored variables of {state.stack} stay. {EXPIRY_NOTICE}")
 
 

@@ -10,10 +10,8 @@ from typing import NamedTuple
 from ..api.answers import Json
 from ..api.client import Client
 from ..api.errors import ClientError
-from ..rules import levels
 
 PATH = "/swarm-agent/v1/logs"
-LEVEL = levels.KEPT_LOGS
 GAP, UNREACHABLE, FAILED = "gap", "unreachable", "failed"
 
 

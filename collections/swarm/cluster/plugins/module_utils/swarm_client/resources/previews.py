@@ -17,7 +17,6 @@ from ..rules.values import SECOND, duration, size
 from .volumes import require_release
 
 PATH, SETUPS = "/swarm-agent/v1/previews", "/swarm-agent/v1/preview-setups"
-LEVEL = levels.PREVIEWS
 DEFAULTS: Json = {"seed": "", "limit": 5, "lifetime": "7d", "memory": "1G", "certificates": 20, "allow": []}
 
 

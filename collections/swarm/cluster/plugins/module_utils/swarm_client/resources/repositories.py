@@ -8,10 +8,8 @@ from __future__ import annotations
 import re
 from typing import TypeGuard
 
-from ..rules import levels
 from .origins import Entry, Origin, Source
 
-LEVEL = levels.REPOSITORIES
 _URL = re.compile(r"[a-z+]+://(?:[^/]*@)?(?P<host>[^/]*?)(?::\d*)?/(?P<path>[^?#]*).*")
 _SCP = re.compile(r"(?:[^/]*@)?(?P<host>[^/:]+):(?P<path>.*)")
 _PROTOCOL_PARTS = re.compile(r"^(v3|scm)/|(?<=/)_git/")  # Azure DevOps and Bitbucket have them in one protocol only

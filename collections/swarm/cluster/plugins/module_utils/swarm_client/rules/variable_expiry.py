@@ -2,8 +2,5 @@
 
 from __future__ import annotations
 
-from . import levels
-
 EXPIRY_DAYS = 90  # after the last thing of the stack has gone
-EXPIRY_LEVEL = levels.VARIABLE_EXPIRY
 EXPIRY_NOTICE = f"They can expire {EXPIRY_DAYS} days after the stack's history and volumes are gone."

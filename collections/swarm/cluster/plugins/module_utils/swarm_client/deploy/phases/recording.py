@@ -9,6 +9,7 @@ from dataclasses import replace
 from ...api.errors import ClientError
 from ...resources import history, repositories
 from ...resources.origins import Origin
+from ...rules import levels
 from ..checks import ancestry, machine
 from ..deployment import Deployment
 from ..image.images import collect_image_ids
@@ -24,7 +25,7 @@ def describe_origin(deployment: Deployment, release: Release) -> tuple[Origin, b
     source = repositories.choose_next_source(origin, state.history)
     is_news = source != repositories.read_last_source(state.history) or ancestry.is_new_commit(origin, state)
     inputs, has_new_inputs = machine.record_inputs(deployment.desired, state, origin, release.plan)
-    is_news = has_new_inputs or (is_news and state.level >= repositories.LEVEL)
+    is_news = has_new_inputs or (is_news and state.level >= levels.REPOSITORIES)
     return replace(origin, source=source, inputs=inputs), is_news
 
 

@@ -9,8 +9,7 @@ from msgspec.structs import replace
 from swarm_agent.manager.predicates import UpdatePhase, has_ended, is_live, stored_level
 from swarm_agent.model.levels import V0_9
 from swarm_agent.model.objects import FormerRoutes, Service, Task, UpdateStatus
-from swarm_agent.model.routing.route_rules import GUARDS
-from swarm_agent.model.routing.routes import DeclaredRoute, routing
+from swarm_agent.model.routing.routes import CERTIFICATE, routing
 from swarm_agent.model.routing.versions import (
     as_run_by,
     find_former_routes,
@@ -20,6 +19,7 @@ from swarm_agent.model.routing.versions import (
 )
 from swarm_agent.model.service.extensions import follows_compose
 from swarm_agent.store.view import Reader
+from swarm_client.rules.route_labels import only_adds_guards
 
 from .tasks import age_order, is_dirty
 
@@ -41,7 +41,7 @@ def keep_former_routes(view: Reader, before: Service, after: Service) -> Service
     formers = []
     for spec_version, task in {task.spec_version: task for task in relevant}.items():
         labels = select_route_labels(as_run_by(before, task).spec.labels)
-        if _is_other_version(after, task) and not _only_adds_guards(labels, after.spec.labels):
+        if _is_other_version(after, task) and not _applies_at_once(labels, after.spec.labels):
             formers.append(FormerRoutes(spec_version, labels))
     after = replace(after, former_routes=formers)
     if after.update_status is None and any(is_live(task) and find_former_routes(after, task) for task in tasks):
@@ -55,14 +55,10 @@ def _is_other_version(service: Service, task: Task) -> bool:
     return is_dirty(service, replace(task, spec=spec, registry_auth=service.registry_auth), None)
 
 
-def _only_adds_guards(old_labels: Mapping[str, str], new_labels: Mapping[str, str]) -> bool:
+def _applies_at_once(old_labels: Mapping[str, str], new_labels: Mapping[str, str]) -> bool:
     """Return whether the new routes are the old ones, with the same guards or additional ones."""
     old, new = routing(old_labels), routing(new_labels)
     if old is None or new is None:
         return old is new
-    return len(old.routes) == len(new.routes) and tuple(map(_add_guards, old.routes, new.routes)) == new.routes
-
-
-def _add_guards(old: DeclaredRoute, new: DeclaredRoute) -> DeclaredRoute:
-    guards = {kind: getattr(old.rules, kind) or getattr(new.rules, kind) for kind in GUARDS}
-    return replace(old, rules=replace(old.rules, **guards), own_guards=new.own_guards)
+    before, after = (select_route_labels(labels) | {CERTIFICATE: ""} for labels in (old_labels, new_labels))
+    return old.routes == new.routes or only_adds_guards(before, after)

@@ -23,10 +23,10 @@ from dataclasses import dataclass
 from ..api.answers import Json
 from ..api.client import by_name
 from ..api.errors import ClientError
+from ..rules.route_labels import split_label
 from ..rules.values import texts
 from .patch import describe_leftovers, labels_of, read
 from .predictions import predict_refusals, predict_removal
-from .routes import split_label
 
 CONTENT_LABEL = "swarm.cluster.content"
 PEER_CONTENT_LABEL = "ansible_key"  # community.docker's SHA-224 of the content

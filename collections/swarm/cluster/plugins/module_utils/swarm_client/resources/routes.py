@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import re
 import time
 
 from ..api.answers import Json
 from ..api.client import Client
+from ..rules.route_labels import group_by_route
 from .patch import labels_of
 
 ROUTER_LABEL = "swarm.http.router"
@@ -14,21 +14,13 @@ HOST_LABEL = "swarm.http.host"
 ELECTION = 3  # seconds after which a router that hears no holder has taken a floating address, and has reported it
 
 
-def split_label(name: str) -> tuple[str, str]:
-    """Return the name of the additional route that a label belongs to, or "", and the label without that name."""
-    found = re.fullmatch(r"swarm\.http\.routes\.([^.]+)\.(.+)", name)
-    return (found[1], f"swarm.http.{found[2]}") if found else ("", name)
-
-
 def read_route_claims(labels: dict[str, str]) -> set[tuple[str, str]]:
     """Return the host names and paths that a service's labels request."""
-    routes: dict[str, dict[str, str]] = {}
-    for name, text in labels.items():
-        route, label = split_label(name)
-        routes.setdefault(route, {HOST_LABEL: labels.get(HOST_LABEL, "")})[label] = text
+    first = {HOST_LABEL: labels.get(HOST_LABEL, "")}
+    routes = [first | {label: labels[name] for label, name in own.items()} for own in group_by_route(labels).values()]
     return {
         (name.strip().lower(), own.get("swarm.http.path", "").rstrip("/"))
-        for own in routes.values()
+        for own in routes
         for name in f"{own[HOST_LABEL]},{own.get('swarm.http.redirect_from', '')}".split(",")
         if name.strip()
     }

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from ...api.answers import Json
-from ...resources.patch import read
+from ...resources.patch import labels_of, read
 from ...resources.service import IMAGE
 from ...resources.stack_successors import list_common_data
+from ...rules.route_labels import only_adds_guards
 from .. import progress
 from ..data import stores
 from ..state import State
-from ..traffic.guards import only_adds_guards
 
 INITIALISING = "it is still initialising its data"
 
@@ -44,7 +44,11 @@ def find_staying(
 def find_newly_guarded(state: State, former: dict[str, Json]) -> dict[str, str]:
     """Return the services that a return would only open again, each with that reason."""
     pairs = [(former[name]["Spec"], it["Spec"]) for name, it in state.services.items() if name in former]
-    return {new["Name"]: "its only change is a new guard" for old, new in pairs if only_adds_guards(old, new)}
+    return {
+        new["Name"]: "its only change is a new guard"
+        for old, new in pairs
+        if old | {"Labels": labels_of(new)} == new and only_adds_guards(labels_of(old), labels_of(new))
+    }
 
 
 def _find_reopened_data(spec: Json, former: dict[str, Json], state: State) -> str:

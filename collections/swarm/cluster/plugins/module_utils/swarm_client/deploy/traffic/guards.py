@@ -10,10 +10,11 @@ from collections.abc import Iterable, Iterator
 
 from ...api.answers import Json
 from ...resources.patch import labels_of
-from ...resources.routes import HOST_LABEL, split_label
+from ...resources.routes import HOST_LABEL
 from ...resources.stack_successors import is_in_the_way
 from ...rules import levels
 from ...rules.findings import Finding, Kind, Severity
+from ...rules.route_labels import GUARDS, NONE, group_by_route, split_label
 from ..changes import LOW_LEVEL, DeclareService, Plan
 from ..state import State
 
@@ -24,7 +25,6 @@ OPEN = Kind(
     "A rollback would remove a route's guard, or open a database's port. A deployment only warns.",
     flag="allow_older",
 )
-_KINDS = ("swarm.http.allow", "swarm.http.basic_auth", "swarm.http.forward_auth")
 
 Guards = dict[str, str]
 """By kind: the label that sets the guard."""
@@ -61,13 +61,6 @@ def warn_of_older_agents(state: State, plan: Plan) -> list[Finding]:
 def _strips_path(spec: Json) -> bool:
     switches = [text for name, text in labels_of(spec).items() if split_label(name)[1] == "swarm.http.strip_path"]
     return not {"on", "true"}.isdisjoint(switches)
-
-
-def only_adds_guards(before: Json, after: Json) -> bool:
-    """Return whether new labels of guards are all that tells the second spec from the first."""
-    added = {name for name in labels_of(after).keys() - labels_of(before) if split_label(name)[1].startswith(_KINDS)}
-    others = {name: text for name, text in labels_of(after).items() if name not in added}
-    return bool(added) and {**after, "Labels": others} == before
 
 
 def warn_of_missing_guards(plan: Plan, services: list[Json]) -> list[str]:
@@ -132,17 +125,14 @@ def find_guards(table: Table, host: str, path: str) -> Guards | None:
 
 def build_guard_table(spec: Json) -> Table:
     labels = labels_of(spec)
-    routes: dict[str, dict[str, str]] = {"": {}}  # the full names of each route's labels
-    for name in labels:
-        route, label = split_label(name)
-        routes.setdefault(route, {})[label] = name
+    routes = group_by_route(labels)
     table: Table = {}
     for own in routes.values():
         values = {label: labels[name] for label, name in own.items()}
         if values.get("swarm.http.redirect", "").startswith("http"):
             continue
         names = routes[""] | own
-        guards = {kind: names[kind] for kind in _KINDS if kind in names and labels[names[kind]] != "none"}
+        guards = {kind: names[kind] for kind in GUARDS if kind in names and labels[names[kind]] != NONE}
         for host in values.get(HOST_LABEL, labels.get(HOST_LABEL, "")).replace(",", " ").lower().split():
             table[host, values.get("swarm.http.path", "").rstrip("/")] = guards
     return table

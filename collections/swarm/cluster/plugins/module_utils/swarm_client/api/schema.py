@@ -374,6 +374,7 @@ class HostImage(TypedDict, total=False):
     ID: str
     Size: int
     Error: str
+    Absent: bool
     Volumes: list[str]
     Spare: bool
     Postgres: list[str]
@@ -857,6 +858,8 @@ class RouteStatus(TypedDict, total=False):
     Guards: list[str]
     Redirect: str
     Maintenance: bool
+    Partial: bool
+    CertificateDue: bool
 
 
 class RouterStatus(TypedDict, total=False):
@@ -1077,6 +1080,7 @@ class TaskStatus(TypedDict, total=False):
     Written: list[str]
     End: ObservedEnd
     Start: StartRecord
+    Wait: str
 
 
 class TaskWait(TypedDict, total=False):
@@ -1117,6 +1121,8 @@ class UpdateStatus(TypedDict, total=False):
     StartedAt: str
     CompletedAt: str
     Message: str
+    Waiting: bool
+    Obstacle: str
 
 
 class Version(TypedDict, total=False):

@@ -13,6 +13,7 @@ import base64
 import shlex
 
 from ansible.module_utils.parsing.convert_bool import BOOLEANS, boolean
+from ansible.utils.display import Display
 
 DEFAULT_SOCKETS = ("unix:///var/run/docker.sock", "unix:///run/docker.sock")
 TLS = ("api_version", "ca_path", "client_cert", "client_key", "tls", "tls_hostname", "use_ssh_client", "validate_certs")
@@ -131,11 +132,21 @@ def listed(value):
 
 def environment(given, files, read):
     """Merge the environment into a dict. Later files override earlier ones, and `given` overrides all files."""
-    lines = [line for path in listed(files) for line in read(path).decode().splitlines()]
-    found = dict(line.split("=", 1) for line in lines if "=" in line and not line.lstrip().startswith("#"))
+    found = {name: value for path in listed(files) for name, value in read_env_file(read(path), path).items()}
     if isinstance(given, dict):
         return {**found, **given}
     return {**found, **dict(entry.split("=", 1) if "=" in entry else (entry, "") for entry in listed(given))}
+
+
+def read_env_file(data, path):
+    """Return the variables of a raw env file. Few tasks have one, so the parser loads late."""
+    from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.compose import nodes, variables
+
+    findings = nodes.Findings()
+    found = variables.parse_env_file(data, path, {}, findings, raw=True)
+    for warning in findings.warnings:
+        Display().warning(warning)
+    return found
 
 
 def network_of(entry):

@@ -15,7 +15,7 @@ from dataclasses import dataclass, field
 
 from .nodes import ComposeError, Findings, Node
 from .request import DOT_ENV, SHELL, Request
-from .variables import find_references, parse_entries, parse_env_file, parse_raw_env_file
+from .variables import find_references, parse_entries, parse_env_file
 
 
 @dataclass(frozen=True)
@@ -91,11 +91,10 @@ class EnvFiles:
                 self.replaced.setdefault(name, {})[self._name_file(entry)] = entry.locate_message(f"{file} is missing")
             elif data is None:
                 blanks[self._name_file(entry)] = entry.locate_message(f"{file} is missing and has never been imported")
-            if self._request.stack_file or entry["format"]:
-                own, references = parse_raw_env_file(data or b"", file, variables), {}
-            else:
-                own = parse_env_file(data or b"", file, ChainMap(dict(variables), found), self._findings)
-                references = _find_references(data or b"", file)
+            is_raw = bool(self._request.stack_file or entry["format"])
+            known = variables if is_raw else ChainMap(dict(variables), found)
+            own = parse_env_file(data or b"", file, known, self._findings, raw=is_raw)
+            references = {} if is_raw else _find_references(data or b"", file)
             taken = self._take_stored_values(name, entry, own, members)
             found.update(own | taken)
             notes |= {key: self._describe_difference(key, entry, own, taken) for key in own | taken}

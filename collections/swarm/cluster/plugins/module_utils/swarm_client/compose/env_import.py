@@ -6,13 +6,12 @@ from collections.abc import Mapping
 
 from .nodes import ComposeError, Findings
 from .services import SWARM_TEMPLATE
-from .variables import parse_entries, parse_raw_env_file, substitute_variables
-from .yaml_text import decode_text
+from .variables import parse_entries, substitute_variables
 
 
 def read_imported_values(data: bytes, file: str, raw: bool, warnings: list[str]) -> dict[str, str]:
     """Return the values that Compose would read, but without this machine's environment. Raises ComposeError."""
-    found = _parse_raw_file(data, file) if raw else _parse_compose_dialect(data, file, warnings)
+    found = _read_values(data, file, raw, warnings)
     settings = [name for name in found if name.startswith("COMPOSE_")]
     if settings:
         warnings.append(
@@ -24,27 +23,21 @@ def read_imported_values(data: bytes, file: str, raw: bool, warnings: list[str])
     return {name: value for name, value in found.items() if name not in settings}
 
 
-def _parse_raw_file(data: bytes, file: str) -> dict[str, str]:
-    for number, line in enumerate(decode_text(data, file).split("\n"), 1):
-        if line.strip() and not line.lstrip().startswith("#") and "=" not in line:
-            raise ComposeError(f"{file}:{number}: the line is not NAME=VALUE")
-    return parse_raw_env_file(data, file, {})
-
-
-def _parse_compose_dialect(data: bytes, file: str, warnings: list[str]) -> dict[str, str]:
-    """Parse an env file as Compose does.
+def _read_values(data: bytes, file: str, raw: bool, warnings: list[str]) -> dict[str, str]:
+    """Return all values of the file.
 
     Messages quote neither the text after a $, which may be the rest of a password, nor a line without =, which may be a
     part of a key."""
     found: dict[str, str] = {}
     findings = Findings()
-    for line, name, template in parse_entries(data, file):
+    for line, name, template in parse_entries(data, file, raw=raw):
         if template is None:
             findings.errors.append(f"{file}:{line}: the line is not NAME=VALUE")
             continue
         if name in found:
             warnings.append(f"{file}:{line}: {name} is set again, and the last value is used")
-        found[name] = _expand_variables(f"{file}:{line}: {name}", template, found, findings)
+        place = f"{file}:{line}: {name}"
+        found[name] = template.replace("$$", "$") if raw else _expand_variables(place, template, found, findings)
     findings.stop_if_refused()
     warnings += findings.warnings
     return found

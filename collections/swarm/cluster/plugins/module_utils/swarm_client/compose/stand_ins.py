@@ -15,9 +15,9 @@ from dataclasses import dataclass, field
 from ..deploy.desired import OWN_HEADER, STAND_IN_HEADER
 from ..resources.inputs import is_env_name
 from .env_files import EnvFiles
-from .nodes import ComposeError, Node
+from .nodes import ComposeError, Findings, Node
 from .request import DOT_ENV, Request
-from .variables import parse_entries, parse_raw_env_file
+from .variables import parse_entries, parse_env_file
 from .yaml_text import decode_text
 
 _PLAIN = re.compile(r"[\w@%+=:,./-]*", re.ASCII)
@@ -88,7 +88,7 @@ def _split_entries(data: bytes, file: str) -> Mapping[str, str]:
     try:
         starts = [(line - 1, name) for line, name, _template in parse_entries(data, file)]
     except ComposeError:
-        return {name: f"{name}={value}" for name, value in parse_raw_env_file(data, file, {}).items()}
+        return {name: f"{name}={value}" for name, value in parse_env_file(data, file, {}, Findings(), raw=True).items()}
     ends = [*(start for start, _name in starts[1:]), len(lines)]
     return {name: "\n".join(lines[start:end]).rstrip() for (start, name), end in zip(starts, ends, strict=False)}
 

@@ -1,4 +1,7 @@
-"""Substitutes variables, and parses the files that define them."""
+"""Substitutes variables, and parses the files that define them.
+
+Env files have two dialects. Compose's has quotes, comments and variables. In the raw one, which `docker run` and
+`docker stack deploy` read, the value is the rest of the line."""
 
 from __future__ import annotations
 
@@ -16,6 +19,7 @@ _VARIABLE = re.compile(
 )
 _REFERENCE = re.compile(r"\$(?:\$|(\w+)|\{(\w+)(?:(:?-)([^${}]*))?\})", re.ASCII)
 _ENTRY = re.compile(r"(?:export[ \t]+)?(?P<name>[\w.\[\]-]+)[ \t]*(?:(?P<sign>[=:])[^\S\n]*|(?=\n|\Z))")
+_RAW_ENTRY = re.compile(r"(?:export[^\S\n]+)?(?P<name>[^=\n]*)(?P<sign>=)?")
 _SKIPPED = re.compile(r"(?:\s+|#.*)*")
 _QUOTED = {quote: re.compile(rf"{quote}((?:[^{quote}\\]|\\.)*){quote}", re.DOTALL) for quote in "'\""}
 _ESCAPES = {
@@ -103,27 +107,24 @@ def _find_closing_brace(text: str, start: int) -> int:
     return text.index("}", start)
 
 
-def parse_raw_env_file(data: bytes, file: str, variables: Mapping[str, str]) -> dict[str, str]:
-    """Parse an env file as `docker run` and `docker stack deploy` do: quotes and $ are part of the value."""
-    found = {}
-    for line in decode_text(data, file).split("\n"):
-        name, sign, value = re.sub(r"^export\s+", "", line.strip()).partition("=")
-        name = name.rstrip()
-        if name and not name.startswith("#") and (sign or name in variables):
-            found[name] = value if sign else variables[name]
-    return found
-
-
 def parse_env_file(
-    data: bytes, file: str, variables: Mapping[str, str], findings: Findings, below: Mapping[str, str] | None = None
+    data: bytes,
+    file: str,
+    variables: Mapping[str, str],
+    findings: Findings,
+    below: Mapping[str, str] | None = None,
+    *,
+    raw: bool = False,
 ) -> dict[str, str]:
-    """Parse an env file as Compose does, with quotes, comments and variables. Errors never quote a value.
+    """Return the variables of an env file. Messages never quote a value.
 
     A value may refer to `variables`, to earlier lines and to `below`, in this order."""
     found: dict[str, str] = {}
     known = ChainMap(dict(variables), found, dict(below or {}))
-    for line, name, template in parse_entries(data, file):
+    for line, name, template in parse_entries(data, file, raw=raw):
         if template is None:
+            if re.search(r"[\s:]", name):  # Docker refuses such a line of a raw file
+                findings.warnings.append(f"{file}:{line}: the line is ignored, because it is not NAME=VALUE")
             found.update({name: variables[name]} if name in variables else {})
             continue
         unset: list[str] = []
@@ -141,20 +142,21 @@ def parse_env_file(
     return found
 
 
-def parse_entries(data: bytes, file: str) -> Iterator[tuple[int, str, str | None]]:
+def parse_entries(data: bytes, file: str, *, raw: bool = False) -> Iterator[tuple[int, str, str | None]]:
     """Yield the line, name and unexpanded value of each entry of an env file. A name alone has the value None."""
     text = decode_text(data, file)
     position, line, counted = 0, 1, 0
     while (position := _skip_comments(text, position)) < len(text):
         line, counted = line + text.count("\n", counted, position), position
-        entry = _ENTRY.match(text, position)
+        entry = (_RAW_ENTRY if raw else _ENTRY).match(text, position)
         if entry is None:
             raise ComposeError(f"{file}:{line}: the line is not NAME=VALUE")
         try:
-            template, position = _read_template(text, entry.end()) if entry["sign"] else (None, entry.end())
+            template, position = _read_template(text, entry.end(), raw) if entry["sign"] else (None, entry.end())
         except ValueError as error:
             raise ComposeError(f"{file}:{line}: {entry['name']}: {error}") from None
-        yield line, entry["name"], template
+        if (name := entry["name"].rstrip()) and not name.startswith("#"):
+            yield line, name, template
 
 
 def _skip_comments(text: str, position: int) -> int:
@@ -162,12 +164,13 @@ def _skip_comments(text: str, position: int) -> int:
     return skipped.end() if skipped else position
 
 
-def _read_template(text: str, start: int) -> tuple[str, int]:
+def _read_template(text: str, start: int, raw: bool) -> tuple[str, int]:
     """Return the value that starts at `start`, and where it ends."""
     quote = text[start : start + 1]
-    if quote not in _QUOTED:
+    if raw or quote not in _QUOTED:
         end = len(text) if (end := text.find("\n", start)) < 0 else end
-        return text[start:end].partition(" #")[0].rstrip(), end
+        value = text[start:end]
+        return (value.replace("$", "$$") if raw else value.partition(" #")[0]).rstrip(), end
     quoted = _QUOTED[quote].match(text, start)
     if quoted is None:
         raise ValueError(f"the closing {quote} is missing")

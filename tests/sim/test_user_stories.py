@@ -5,8 +5,10 @@ from dataclasses import replace
 
 import pytest
 
-from tests.sim.users import programs
-from tests.sim.users.project import Flaw, Project
+from swarm_client.api.errors import ClientError
+from swarm_client.deploy.rollout.site import SiteCheck
+from tests.sim.users import programs, user
+from tests.sim.users.project import Flaw, Project, Version
 from tests.sim.users.search import check
 from tests.sim.users.steps import DeclareService, Deploy, FollowAdvice, Repeat, RollBack, RollBackService
 from tests.sim.users.wire import Fault, Strike
@@ -144,3 +146,35 @@ def test_an_unchanged_proxy_that_crashes_does_not_fail_the_release_that_repairs_
     monkeypatch.setattr(programs, "MIGRATION_TIME", 30)
     _, repair = check(Project(proxy=True, migration=True), Deploy(flaw=Flaw.ERRORS), Deploy())
     assert repair.code == 0
+
+
+@pytest.mark.parametrize("has_proxy", [True, False])
+def test_going_back_can_be_worse_without_a_migration(has_proxy, monkeypatch):
+    def migrate_at_start(self, task):
+        start(self, task)
+        self.schemas["shop"] = max(self.schemas["shop"], self.processes[task.id].version.number)
+
+    start = programs.Programs.start
+    monkeypatch.setattr(programs.Programs, "start", migrate_at_start)
+    monkeypatch.setattr(user, "Version", lambda number, _schema=0, flaws=frozenset(): Version(number, number, flaws))
+    project = Project(proxy=has_proxy, worker=True, visitors=True)
+    _, release = check(project, Deploy(), Deploy(flaw=Flaw.WORKER))
+    assert "went forward again" in release.error and "migration" not in release.text
+
+
+def test_a_release_stays_if_it_has_repaired_a_page_of_the_old_version():
+    steps = Deploy(flaw=Flaw.PAGE), Deploy(flaw=Flaw.WORKER), RollBack()
+    _, release, rollback = check(Project(worker=True, visitors=True), *steps)
+    assert "went forward again" in release.error and "nothing was changed" in rollback.error
+
+
+def test_a_lost_answer_about_the_newer_version_is_no_reason_to_return_to_one_that_is_down(monkeypatch):
+    def lose_third_round(self, *seconds):
+        if self._round == 1:
+            raise ClientError("no answer")
+        return await_recovery(self, *seconds)
+
+    await_recovery = SiteCheck.await_recovery
+    monkeypatch.setattr(SiteCheck, "await_recovery", lose_third_round)
+    _, release = check(Project(proxy=True, migration=True, visitors=True), Deploy(), Deploy(flaw=Flaw.DROP_AND_PAGE))
+    assert "went forward again" in release.error and "cannot confirm" in release.error

@@ -55,7 +55,7 @@ def _describe_release(view: Reader, good: Deployment, failed: list[Deployment]) 
         advice = f"`swarm logs -p {stack} --requests` shows failed requests, and `swarm deploy` checks it again"
         return "may not work", f"{fact}; {advice}"
     if last.aftermath is Aftermath.FORWARD:
-        fact = f"deployment {last.number} has failed, and deployment {good.number} does not work after a migration"
+        fact = f"deployment {last.number} has failed, and deployment {good.number} failed the check in the return"
         return "runs parts of a failed release", f"{fact}; correct the release, and run `swarm deploy`"
     if last.whole or not (changed := _list_changed_services(view, good)):
         return None

@@ -72,6 +72,13 @@ def can_serve(declared, schema):
     return web is not None and web.version.schema >= schema and fatal.isdisjoint(web.version.flaws)
 
 
+def is_worse(declared, sight):
+    """Return whether these services cannot serve the site, or would break a page that works now."""
+    if not can_serve(declared, sight.schema):
+        return True
+    return Flaw.PAGE in find_web(declared).version.flaws and "/order" in sight.pages
+
+
 def count_start_seconds(sight):
     """Return how long a slow web needs to start. An update replaces one replica after the other, also in a return."""
     slow = [name for name, code in sight.declared.items() if code.program == "web" and Flaw.SLOW in code.version.flaws]
@@ -142,7 +149,7 @@ class StackRules:
         if home is None or act.new_entry is None:  # nothing to return to, or refused before any change
             return
         if can_serve(home, after.schema) or "/" not in self._pages:
-            is_forward = not can_serve(home, after.schema) and "forward again" in act.result.error
+            is_forward = is_worse(home, after) and "forward again" in act.result.error
             require(after.declared == home or is_forward, 3, "a failed release has not gone back", after.declared)
             if not has_stuck_migration(after) and not is_forward:
                 require(self._pages <= after.pages, 3, "the site does not work after the return")
@@ -165,7 +172,7 @@ class StackRules:
                 require(after.runs(restored), 1, "a rollback has not restored its version", after.running)
             require("/" in after.pages or "/" not in act.before.pages, 1, "a rollback has taken the site down")
         is_repair = self._has_failed and number is None and act.is_undisturbed and "--allow" not in result.error
-        if is_repair and last_good and can_serve(last_good, after.schema):
+        if is_repair and last_good and not is_worse(last_good, after):
             has_returned = result.code == 0 and after.declared == last_good
             require(has_returned, 2, "a rollback has not given the last good version", after.declared)
         if result.code and number is None and act.is_undisturbed and "/" in act.before.pages:
@@ -173,9 +180,9 @@ class StackRules:
         self._note_ending(act)
 
     def may_refuse_rollback(self, act, number):
-        """Return whether no rollback can work: data is never undone, and the version needs a dropped column."""
+        """Return whether going back is worse, as when the version needs a dropped column: data is never undone."""
         target = self._good.get(number or max(self._good, default=0))
-        return target is not None and not can_serve(target, act.after.schema)
+        return target is not None and is_worse(target, act.after)
 
     def _note_ending(self, act):
         """A command that has left no entry has changed nothing, and the cluster cannot know that it has failed."""

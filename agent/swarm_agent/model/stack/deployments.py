@@ -45,7 +45,7 @@ class DeploymentResult(enum.StrEnum):
 class Aftermath(enum.StrEnum):
     """What a failed deployment or rollback has left, if that is not the last good version at work."""
 
-    FORWARD = "forward"  # the old version failed after a migration, so the services have a newer one again
+    FORWARD = "forward"  # the old version failed the check too, so the services have a newer one again
     DOWN = "down"  # the site failed its check in the end
 
 

@@ -66,7 +66,7 @@ def _return_release(
         retreat.tell(f"Rolling back the release: {error.cause.splitlines()[0]}")
     move = retreat.move(back.state, back.plan)
     jobs = describe_running_jobs(access.client, back.state.stack) if move.is_refuted else []  # they may be the cause
-    if move.is_refuted and back.has_migrated and not jobs and (newer := release.list_newer_versions(failed, back)):
+    if move.is_refuted and not jobs and (newer := release.list_newer_versions(failed, back)):
         if forward := retreat.go_forward(back.state.stack, move, newer, back.spared):
             recorder.is_whole, recorder.aftermath = True, history.FORWARD
             return [error.cause, *describe_forward(move, forward), CORRECT, *back.data_advice]

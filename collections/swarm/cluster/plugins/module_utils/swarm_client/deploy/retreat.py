@@ -95,13 +95,14 @@ class Retreat:
     ) -> Move | None:
         """Try these versions in turn, after `back` was refuted. Return the move to the first that is better."""
         for specs in versions:
-            self.tell("The old version does not work after the migration. Going forward again.")
+            self.tell("The old version fails the check. Going forward again.")
             state = read_deployed(self.access, stack)
             state, plan = prepare_forward(self.access.client, state, specs, self.options.uses_key, spared)
             move = self.move(state, plan, "new")
             if move.error is not None:  # the other services may be enough for the site
                 self._judge_site(move, stack, plan)
-            if move.site_works or (back.is_down and move.site_fails and not move.is_down):
+            may_serve = not move.is_down and (move.site_fails or move.error is None)  # also if nobody knows
+            if move.site_works or (back.is_down and may_serve):
                 return move
         return None
 
@@ -130,9 +131,7 @@ class Retreat:
 def describe_forward(back: Move, forward: Move) -> list[str]:
     """Return the lines that say why the services have the newer version, and how the site is."""
     evidence = back.site.evidence if back.site else back.rollout.statuses[back.rollout.culprit].evidence
-    lines = [
-        f"going back was worse, because the old version does not work after the migration: {omit_advice(evidence)}"
-    ]
+    lines = [f"going back was worse, because the old version fails the check: {omit_advice(evidence)}"]
     names = ", ".join(service["Spec"]["Name"] for service in forward.rollout.services.values())
     lines.append(f"went forward again to the newer version{f': {names}' if names else ''}")
     return [*lines, *([f"not all services did: {forward.cause}"] if forward.error else []), *forward.lines]

@@ -4,7 +4,7 @@
    After a deployment that left the stack mixed, all services go back to the last good deployment.
 2. Data is never undone. A migration stays, and so does a database on a new image (plan/staying.py).
 3. The return belongs to the failed entry of the history, so `swarm rollback` afterwards goes no further back.
-4. If the old version does not work after a migration, the services go forward again (retreat.py).
+4. If the old version answers worse, as after a migration, the services go forward again (retreat.py).
 """
 
 from __future__ import annotations
@@ -46,8 +46,8 @@ _UNRECORDED: Json = {"Blobs": [], "Networks": {}, "Volumes": []}
 class Return:
     """The way back. `returned` has the names in the file, and `report` the lines to print once the plan is applied.
 
-    `former`: the services that it restores. `spared`: those that stay. `has_migrated`: a job has run that is newer.
-    `data_advice`: how to get the data from before that job."""
+    `former`: the services that it restores. `spared`: those that stay.
+    `data_advice`: how to get the data from before a migration."""
 
     state: State
     plan: Plan
@@ -55,7 +55,6 @@ class Return:
     report: list[str]
     former: dict[str, Json]
     spared: set[str]
-    has_migrated: bool
     data_advice: list[str]
 
 
@@ -125,15 +124,14 @@ class FailedRelease:
         returned += map(state.to_short_name, plan.removed_services)
         plan.changes += self._remove_smoke_tests(state)
         advice = advice if old and migrations else []
-        return Return(state, plan, returned, report, former, {*untouched, *reasons}, bool(migrations), advice)
+        return Return(state, plan, returned, report, former, {*untouched, *reasons}, advice)
 
     def list_newer_versions(self, failed: Rollout, back: Return) -> list[dict[str, Json]]:
         """Return the specs by name of each version that may work if the old one does not, the newest first."""
         before = {name: service["Spec"] for name, service in self.before.services.items()}
         versions = [self._omit_culprit(failed, before)] if failed.has_migrated() and not failed.was_down else []
-        if before != {name: service["Spec"] for name, service in back.former.items()}:  # an unfinished release ran
-            versions.append(before)
-        return versions
+        old = _omit_jobs({name: service["Spec"] for name, service in back.former.items()})
+        return [it for it in (*versions, before) if _omit_jobs(it) != old]  # `before` may be an unfinished release
 
     def _omit_culprit(self, failed: Rollout, before: dict[str, Json]) -> dict[str, Json]:
         """Return the release without the service whose tasks have failed. One with bad answers may be the best."""
@@ -228,6 +226,10 @@ def _may_restart(state: State, service: Json) -> bool:
     """Return whether a service is routed, and has no written files to lose."""
     task_ids = (task["ID"] for task in state.list_tasks(service))
     return HOST_LABEL in labels_of(service) and state.written.keys().isdisjoint(task_ids)
+
+
+def _omit_jobs(specs: dict[str, Json]) -> dict[str, Json]:
+    return {name: spec for name, spec in specs.items() if not progress.runs_once({"Spec": spec})}
 
 
 def _list_other_images(former: dict[str, Json], kept: dict[str, Json]) -> list[str]:

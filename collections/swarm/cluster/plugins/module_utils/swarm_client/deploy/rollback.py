@@ -67,9 +67,10 @@ def choose_deployment(state: State, number: int | None) -> Entry:
 
     if kept and state.services and (forward := history.find_forward(state.history)):
         raise ClientError(
-            f"deployment {forward.number} has found that deployment {kept[-1].number} does not work after a migration, "
+            f"deployment {forward.number} has found that deployment {kept[-1].number} fails the check, "
             "so nothing was changed",
-            remedy=f"deploy a corrected version, or restore the data and then run `swarm rollback {kept[-1].number}`",
+            remedy=f"deploy a corrected version, or run `swarm rollback {kept[-1].number}`; "
+            "if a migration has broken that version, restore the data first",
         )
 
     def find_version(entry: Entry) -> int:

@@ -5,8 +5,6 @@
 
 from __future__ import annotations
 
-import os
-
 from ansible_collections.swarm.cluster.plugins.module_utils.systemd import Unit
 
 SERVICE = "swarm-page.service"
@@ -37,9 +35,7 @@ class PageUnit:
     def apply(self, actions):
         """Carry out the actions from `plan`."""
         if f"removed {SERVICE}" in actions:
-            self.unit.do("disable", "--now")
-            os.unlink(self.path)
-            self.unit.reload_units()
+            self.unit.remove(self.path)
         elif f"started {SERVICE}" in actions or f"restarted {SERVICE}" in actions:
             with open(self.path, "w") as file:
                 file.write(self.text)

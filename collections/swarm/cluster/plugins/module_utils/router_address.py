@@ -120,10 +120,7 @@ def absent(module: Any) -> list[str]:
     """Give the address up, and remove all but the package. Returns the actions, which check mode only plans."""
     gone = [path for path in (UNIT_FILE, FOLDER) if os.path.exists(path)]
     if UNIT_FILE in gone and not module.check_mode:
-        unit = Unit(module, SERVICE)
-        unit.do("disable", "--now")
-        os.unlink(UNIT_FILE)
-        unit.reload_units()
+        Unit(module, SERVICE).remove(UNIT_FILE)
     if FOLDER in gone and not module.check_mode:
         shutil.rmtree(FOLDER)
     return [*(f"removed {path}" for path in gone), *router_firewall.close_vrrp(module)]

@@ -131,10 +131,7 @@ def absent(module: Any, *, agent_stays: bool) -> list[str]:
     owns_folder = os.path.exists(UNIT_FILE) or not agent_stays
     gone = [path for path in (UNIT_FILE, RUN_FOLDER) if owns_folder and os.path.exists(path)]
     if UNIT_FILE in gone and not module.check_mode:
-        unit = Unit(module, SERVICE)
-        unit.do("disable", "--now")
-        os.unlink(UNIT_FILE)
-        unit.reload_units()
+        Unit(module, SERVICE).remove(UNIT_FILE)
     if RUN_FOLDER in gone and not module.check_mode:
         shutil.rmtree(RUN_FOLDER, ignore_errors=True)
     return [*(f"removed {path}" for path in gone), *router_firewall.close_ports(module)]

@@ -5,6 +5,8 @@
 
 from __future__ import annotations
 
+import os
+
 
 class Unit:
     """One unit. `module` is the AnsibleModule that runs commands."""
@@ -39,6 +41,12 @@ class Unit:
                 msg=f"systemctl {verb} {self.name} failed: {(errors or output).strip()}\nIts log:\n{log.strip()}",
                 log=log.splitlines(),
             )
+
+    def remove(self, path):
+        """Stop the unit, and delete its file."""
+        self.do("disable", "--now")
+        os.unlink(path)
+        self.reload_units()
 
     def reload_units(self):
         """Make systemd reload its unit files."""

@@ -178,3 +178,8 @@ def test_a_lost_answer_about_the_newer_version_is_no_reason_to_return_to_one_tha
     monkeypatch.setattr(SiteCheck, "await_recovery", lose_third_round)
     _, release = check(Project(proxy=True, migration=True, visitors=True), Deploy(), Deploy(flaw=Flaw.DROP_AND_PAGE))
     assert "went forward again" in release.error and "cannot confirm" in release.error
+
+
+def test_the_errors_of_the_release_before_the_last_good_one_excuse_nothing():
+    *_, last = check(Project(proxy=True, visitors=True), Deploy(flaw=Flaw.PAGE), Deploy(), Deploy(flaw=Flaw.PAGE))
+    assert last.code == 1

@@ -319,6 +319,8 @@ class AnswerChecks:
 
     def order(self, orders: AnswerCheckOrders) -> None:
         """Take the leader's complete orders."""
+        for service_id in self._orders.disturbed.keys() - orders.unfinished:
+            self._past.forget(self._orders.disturbed[service_id])
         self._orders, earlier, self._runs = orders, self._runs, {}
         for order in orders.answer_checks:
             run = earlier.pop(order.id, None) or _CheckRun(order, self._counters, self._past, self._report)

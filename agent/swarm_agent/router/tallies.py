@@ -71,6 +71,10 @@ class RecentPast:
             requests, failed, seconds = (weight * value for value in earlier.get(task_id, (0.0, 0.0, 0.0)))
             self._tasks[task_id] = (requests + tally.requests, failed + tally.failed, seconds + min(elapsed, HALF_LIFE))
 
+    def forget(self, task_ids: Container[str]) -> None:
+        """Drop the past of these tasks. A proxy keeps its tasks when its backend gets a new version."""
+        self._tasks = {task_id: past for task_id, past in self._tasks.items() if task_id not in task_ids}
+
     def sum_up(self, task_ids: Iterable[str]) -> Tally:
         """Return the past of these tasks together."""
         known = [self._tasks[task_id] for task_id in task_ids if task_id in self._tasks]

@@ -44,23 +44,24 @@ def compute_orders(view: Reader, node: Node) -> AnswerCheckOrders | None:
         return None
     answer_checks: list[AnswerCheckOrder] = []
     standby: list[str] = []
+    unfinished: list[str] = []
     disturbed: dict[str, tuple[str, ...]] = {}
     for service in sorted(view.find(Service, routed="yes"), key=lambda service: service.id):
         tasks = [task for task in view.find(Task, service_id=service.id) if not has_ended(task)]
         standby += (task.id for task in tasks if task.standby)
-        if _is_disturbed(view, service.spec.labels.get(STACK, "")):
-            disturbed[service.id] = tuple(sorted(task.id for task in tasks))
+        if levels.current(view) >= V0_10 and _is_unfinished(view, stack := service.spec.labels.get(STACK, "")):
+            unfinished.append(service.id)
+            if _is_disturbed(view, stack):
+                disturbed[service.id] = tuple(sorted(task.id for task in tasks))
         if is_being_checked(service):
             answer_checks.append(_describe_check(view, service, tasks))
     for entry in sorted(view.find(Deployment, probed="yes"), key=lambda entry: entry.id):
         answer_checks += list_site_orders(view, entry)
-    return AnswerCheckOrders(answer_checks=tuple(answer_checks), standby=tuple(sorted(standby)), disturbed=disturbed)
+    return AnswerCheckOrders(tuple(answer_checks), tuple(sorted(standby)), disturbed, tuple(unfinished))
 
 
 def _is_disturbed(view: Reader, stack: str) -> bool:
     """Return whether a stack's errors may be those of a release, or of a job that one has left behind."""
-    if levels.current(view) < V0_10 or not _is_unfinished(view, stack):
-        return False
     if history.list_unsettled(view, stack):
         return True
     return any(history.find_starter(view, service) for service in history.services_of(view, stack))

@@ -188,11 +188,13 @@ class AnswerCheckOrders(SessionMessage, frozen=True, tag="trials"):
     """To a router: all checks, and the ids of the tasks that must get no visitors.
 
     `disturbed`: the tasks of each service whose stack is in the middle of a release, from level 8 on. Their requests
-    say nothing about the version that is known to work."""
+    say nothing about the version that is known to work. `unfinished`: the services whose stack's last release has not
+    succeeded. Once it has, the past requests are those of an earlier version."""
 
     answer_checks: tuple[AnswerCheckOrder, ...] = msgspec.field(default=(), name="trials")
     standby: tuple[str, ...] = ()
     disturbed: dict[str, tuple[str, ...]] = {}
+    unfinished: tuple[str, ...] = ()
 
     @property
     def needs(self) -> int:

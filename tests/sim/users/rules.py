@@ -22,6 +22,7 @@ from .terminal import Result
 
 LONGEST_OUTAGE = 60  # seconds for which a release that can be seen to fail may cost the visitors
 TIMED_OUT = re.compile("not ready after|not converged after")
+LACKS_MIGRATION = re.compile(f"job ({STACK}_)?migrate to complete: it failed|wait for migrate, which does not run")
 
 
 class Violation(AssertionError):
@@ -39,7 +40,7 @@ def require(condition, rule, claim, details=""):
 
 @dataclass(frozen=True)
 class Act:
-    """One command, with the stack before it and at its exit. `outage`: the seconds in which visitors got errors."""
+    """One command, with the stack before it and at its exit. `outage`: the seconds in which a working page failed."""
 
     before: Sight
     result: Result
@@ -124,10 +125,8 @@ class StackRules:
             # Only some services of a broken stack may be refused, or fail because of the others.
             is_possible = is_whole or (act.before.declared == self._home and wanted.keys() <= self._home.keys())
             is_possible = is_possible and (is_whole or "/" in act.before.pages)
-            # The cluster starts no new version of a service while the migration that it needs has failed.
-            is_possible = is_possible and (
-                is_whole or "job migrate to complete: it failed" not in result.error.replace(f"{STACK}_", "")
-            )
+            # The cluster starts no new version of a service while the migration that it needs has failed or is gone.
+            is_possible = is_possible and (is_whole or not LACKS_MIGRATION.search(result.error))
             require(not (version.is_good and is_possible), 6, "a good release has failed")
             self._judge_failure(act, wanted, version)
         if act.is_undisturbed and has_stuck_migration(after):
@@ -155,7 +154,7 @@ class StackRules:
                 require(self._pages <= after.pages, 3, "the site does not work after the return")
                 self._has_returned = self._was_calm and act.before.has_all_hosts and "/" in after.pages
                 # Without a health check, nothing tells a wrong port from a slow start.
-                if self._project.healthcheck and "/" in act.before.pages:
+                if self._project.healthcheck and "/" in act.before.pages and can_serve(home, after.schema):
                     longest = LONGEST_OUTAGE + count_start_seconds(after)
                     require(act.outage <= longest, 7, "a broken release served for long", f"{act.outage:.0f} s")
         # A release whose own migration does not complete never starts, so there is nothing to go forward to.
@@ -225,7 +224,9 @@ class StackRules:
             )
             require(sight.runs(sight.declared), 4, "no problems, but tasks are missing", sight.running)
             # A deployment during an outage cannot be judged, and has said so.
-            require("/" in sight.pages or self._has_warned, 4, "no problems, but the site is down")
+            # Nor is there a site if only a worker was ever deployed.
+            has_route = "front" in sight.declared if self._project.proxy else find_web(sight.declared)
+            require("/" in sight.pages or self._has_warned or not has_route, 4, "no problems, but the site is down")
 
     def _require_migration_named(self, text, place):
         has_command = any(line.startswith("down") and "migrate" in line for line in list_advice(text))

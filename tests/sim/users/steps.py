@@ -110,9 +110,12 @@ class Deploy(Command):
         """Return whether nobody can tell a wrong port from a slow start, which gets more time than TIMEOUT.
 
         A backend without a health check may still be starting. So may a new proxy: some images hold nginx and the
-        application together.
+        application together. A proxy that does not know the new name of its backend still has the earlier one.
         """
-        has_new_proxy = "front" in wanted and wanted["front"] != look(user.cluster).declared.get("front")
+        declared = look(user.cluster).declared
+        if Flaw.OLD_NAME in user.version.flaws and (earlier := declared.get(user.names["web"])):
+            return Flaw.PORT in earlier.version.flaws
+        has_new_proxy = "front" in wanted and wanted["front"] != declared.get("front")
         is_unclear = user.project.proxy and (has_new_proxy or not user.project.healthcheck)
         return is_unclear and Flaw.PORT in user.version.flaws
 

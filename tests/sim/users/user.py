@@ -66,7 +66,7 @@ class User:
         running = asyncio.ensure_future(command)
         await asyncio.wait([running], timeout=LONGEST_COMMAND)
         require(running.done(), 7, "a command does not end")
-        seconds = {visit.time // SECOND for visit in cluster.site.failures[failures:]}
+        seconds = {visit.time // SECOND for visit in cluster.site.failures[failures:] if visit.path in before.pages}
         act = Act(before, running.result(), look(cluster, stack), len(seconds))
         self.advice = list_advice(act.result.error)
         self.rules.judge_any(act, may_wait)

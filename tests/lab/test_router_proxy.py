@@ -434,7 +434,7 @@ async def test_a_port_in_use_is_reported_and_delays_no_task(idle):
 async def test_statistics_count_by_service_across_reloads_and_reused_slots(rig):
     async def counted(service, requests):
         """HAProxy counts a request a moment after its response."""
-        return (await rig.router.statistics())[service].requests == requests
+        return sum((await rig.router.statistics())[service].responses.values()) == requests
 
     for path in ("/", "/", "/fail"):
         await rig.text("shop.test", path)
@@ -451,7 +451,7 @@ async def test_statistics_count_by_service_across_reloads_and_reused_slots(rig):
     await rig.text("shop.test")
     await until(lambda: counted("shop", 5))
     shop = (await rig.router.statistics())["shop"]
-    assert (shop.service_name, shop.requests, shop.responses["2xx"], shop.responses["5xx"]) == ("shop_name", 5, 3, 2)
+    assert (shop.service_name, shop.responses["2xx"], shop.responses["5xx"]) == ("shop_name", 3, 2)
     assert sum(shop.latency) == 4
     assert sum(shop.latency[BOUNDS.index(0.2) + 1 :]) >= 1
     assert shop.seconds > 0.2
@@ -459,7 +459,7 @@ async def test_statistics_count_by_service_across_reloads_and_reused_slots(rig):
     await rig.serve(routes=(route("blog.test", "blog"),))
     await rig.text("blog.test")
     await until(lambda: counted("blog", 1))
-    assert {name: one.requests for name, one in (await rig.router.statistics()).items()} == {"blog": 1}
+    assert [*await rig.router.statistics()] == ["blog"]
     assert " used:0" in await Runtime(rig.site.admin_socket).ask(f"show table {config.LATENCY_TABLE}")
     await rig.serve(routes=(SHOP,))
     await rig.add_task("shop", "again")

@@ -316,7 +316,7 @@ def _schedule_facts(service: Service, now: int) -> list[str]:
 # --- a node ----------------------------------------------------------------------------------------------------------
 
 
-def _explain_node(facts: ClusterFacts, node: Node, now: int) -> Explanation:
+def _explain_node(facts: ClusterFacts, node: Node) -> Explanation:
     """Explain whether the node accepts tasks, its load, and which tasks moved to or from it."""
     here = [task for task in facts.tasks if task.node_id == node.id]
     leaving = sum(not is_live(task) and not has_ended(task) for task in here)
@@ -362,7 +362,7 @@ def explain(facts: ClusterFacts, obj: Service | Task | Node, now: int) -> Explan
         return _explain_service(facts, obj, now)
     if isinstance(obj, Task):
         return _explain_task(facts, obj, now)
-    return _explain_node(facts, obj, now)
+    return _explain_node(facts, obj)
 
 
 # --- the past --------------------------------------------------------------------------------------------------------

@@ -156,10 +156,8 @@ class BridgeNetworks:
                 failures.append(f"engine network {self.networks[key].name}: {error}")
         return failures
 
-    async def create(self, wanted: Mapping[str, EngineNetwork], *, look: bool = False) -> list[str]:
-        """Create the networks that are missing or wrong. `look`: list the engine's networks first. Returns failures."""
-        if look and (failures := await self.look()):
-            return failures
+    async def create(self, wanted: Mapping[str, EngineNetwork]) -> list[str]:
+        """Create the networks that are missing or wrong. Returns failures."""
         if self._clock() < self.paused_until:
             return ["the engine did not answer the previous request"]
         missing = {key: network for key, network in wanted.items() if self.networks.get(key) != network}

@@ -19,7 +19,6 @@ class NotLeader(RaftError):
     """Only the leader can do this. `leader`: its id as far as known, or 0."""
 
     def __init__(self, leader: int) -> None:
-        self.leader = leader
         no_leader = f"raft: no elected cluster leader. {WAY_TO_QUORUM}"
         super().__init__("raft: this member is not the leader" if leader else no_leader)
 

@@ -14,7 +14,6 @@ import logging
 import os
 import socket
 import time
-from collections import Counter
 from collections.abc import Collection, Iterable
 
 import msgspec
@@ -149,11 +148,9 @@ class Proxy:
             return {}
         names = {route.service_id: route.service_name for route in plan.table.routes}
         names |= {proxy.service_id: proxy.service_name for proxy in plan.own_proxies}
-        tasks = {(_service_of(key), one.task_id) for key, servers in plan.servers.items() for one in servers}
-        counts = Counter(service_id for service_id, _ in tasks)
         found = {id_: traffic for id_, traffic in self._statistics.services.items() if id_ in names}
         for service_id, traffic in found.items():
-            traffic.service_name, traffic.tasks = names[service_id], counts[service_id]
+            traffic.service_name = names[service_id]
         return found
 
     async def read_failures(self) -> dict[str, Tally]:

@@ -36,11 +36,10 @@ class Traffic:
 
     `responses` includes the router's own 502, 503 and 504. `latency` counts the tasks' responses by the time until
     their headers: one count for each of BOUNDS, and one for slower responses. `seconds` estimates the sum of these
-    times. `tasks` is the number of tasks that get requests now. `unanswered` requests ended without a status.
+    times. `unanswered` requests ended without a status.
     """
 
     service_name: str = ""
-    tasks: int = 0
     responses: dict[str, int] = field(default_factory=lambda: dict.fromkeys(CLASSES, 0))
     retries: int = 0
     bytes_in: int = 0
@@ -48,10 +47,6 @@ class Traffic:
     latency: list[int] = field(default_factory=lambda: [0] * (len(BOUNDS) + 1))
     seconds: float = 0.0
     unanswered: int = 0
-
-    @property
-    def requests(self) -> int:
-        return sum(self.responses.values())
 
 
 class Statistics:

@@ -16,13 +16,14 @@ from swarm_agent.manager.backups import jobs, offsite, offsite_health
 from swarm_agent.manager.control import levels
 from swarm_agent.model.backup.backup_messages import Access, BackupReport, JobProgress, Part, PartResult
 from swarm_agent.model.backup.backups import STATE, BackupPlan, BackupState, Job, JobAction, Snapshot
-from swarm_agent.model.backup.offsite import PATH, KeyRights, Protection
+from swarm_agent.model.backup.offsite import KeyRights, Protection
 from swarm_agent.model.objects import ManagerStatus, Node
 from swarm_agent.model.times import rfc3339
 from swarm_agent.model.volume.volumes import Volume, VolumeState
 from swarm_agent.status.volumes import VolumeRows
 from swarm_client.api.client import Client
 from swarm_client.operations import offsite as module_utils
+from swarm_client.operations.offsite import PATH
 from tests.support.s3 import KEYS, SECRET_KEY
 from tests.unit.api.kit import Manager
 from tests.unit.backups.bench import HOUR, MINUTE, V1

@@ -72,7 +72,7 @@ class KernelModel:
         bridges = BridgeNetworks(engine, lambda: 0.0)
 
         async def reconcile() -> list[Operation]:
-            assert not await bridges.create(wanted.networks, look=True)
+            assert not await look_and_create(bridges, wanted.networks)
             operations = kernel_operations(self.state(), wanted)
             for operation in operations:
                 self.apply(operation)
@@ -214,3 +214,8 @@ class EngineModel:
         del self.host.networks[network.network_id]
         self.host.lose_link(network.bridge)
         self.changed.append(network)
+
+
+async def look_and_create(bridges, wanted):
+    """The engine's part of a full round. Returns the failures."""
+    return await bridges.look() or await bridges.create(wanted)

@@ -9,6 +9,7 @@ from aiohttp import web
 
 from swarm_agent.network.bridge_networks import BridgeNetworks, EngineNetworks
 from swarm_agent.network.plan.state import EngineNetwork
+from tests.unit.network.kernel_model import look_and_create
 
 BACK = EngineNetwork("n1", "back", "swb-n1", "10.0.1.0/24", "10.0.1.2", "10.0.1.252/30", 1450)
 
@@ -46,16 +47,16 @@ async def bridges(networks, tmp_path):
 
 
 async def test_a_network_is_recreated_for_another_subnet_but_not_for_another_mtu(bridges, networks):
-    assert await bridges.create({"n1": BACK}, look=True) == []
+    assert await look_and_create(bridges, {"n1": BACK}) == []
     networks["made"]["Containers"] = {"c": {}}
-    assert await bridges.create({"n1": replace(BACK, mtu=1300)}, look=True) == []
+    assert await look_and_create(bridges, {"n1": replace(BACK, mtu=1300)}) == []
     assert networks["made"]["Containers"]
-    assert await bridges.create({"n1": replace(BACK, subnet="10.0.0.0/16")}, look=True) == []
+    assert await look_and_create(bridges, {"n1": replace(BACK, subnet="10.0.0.0/16")}) == []
     assert (networks["made"]["Name"], networks["made"]["IPAM"]["Config"][0]["Subnet"]) == ("back", "10.0.0.0/16")
 
 
 async def test_a_network_with_containers_is_removed_only_by_force(bridges, networks):
-    await bridges.create({"n1": BACK}, look=True)
+    await look_and_create(bridges, {"n1": BACK})
     networks["made"]["Containers"] = {"c": {"Name": "debug"}}
     [failure] = await bridges.change(bridges.unwanted({}), {}, force=False)
     assert "cannot remove network back" in failure and "`docker network disconnect back debug`" in failure
@@ -64,5 +65,5 @@ async def test_a_network_with_containers_is_removed_only_by_force(bridges, netwo
 
 
 async def test_a_network_uses_its_id_if_a_foreign_network_has_its_name(bridges):
-    await bridges.create({"n1": replace(BACK, name="host")}, look=True)
+    await look_and_create(bridges, {"n1": replace(BACK, name="host")})
     assert bridges.networks["n1"].name == "n1"

@@ -14,6 +14,7 @@ from swarm_agent.network.bridge_networks import NAME_TIMEOUT, BridgeNetworks
 from swarm_agent.network.plan.state import EngineNetwork
 from swarm_agent.network.plan.tables import VNI_OPTION, NetworkTables, NetworkUnavailable
 from swarm_agent.network.reconciler import NetworkReconciler
+from tests.unit.network.kernel_model import look_and_create
 
 OVERLAY = Network(
     id="n1", spec=NetworkSpec(name="back"), driver_state=NetworkDriverState("overlay", {VNI_OPTION: "5000"})
@@ -69,14 +70,14 @@ async def test_a_recreated_network_waits_until_the_old_one_frees_its_name() -> N
     )
     engine.networks = {"old": old}
     both = {"old": old, "new": new}
-    assert await bridges.create(both, look=True) == ["a removed network still has the name of network new"]
+    assert await look_and_create(bridges, both) == ["a removed network still has the name of network new"]
     del engine.networks["old"]
-    assert await bridges.create({"new": new}, look=True) == []
+    assert await look_and_create(bridges, {"new": new}) == []
     assert engine.networks == {"new": new}
     engine.networks = {"old": old}
-    await bridges.create(both, look=True)
+    await look_and_create(bridges, both)
     now[0] = NAME_TIMEOUT  # a container may take minutes to stop
-    assert await bridges.create(both, look=True) == []
+    assert await look_and_create(bridges, both) == []
     assert engine.networks == {"old": old, "new": new}
 
 

@@ -125,9 +125,8 @@ async def test_followers_refuse_writes_and_answer_linearizable_reads(cluster):
     for n in range(20):
         await cluster.create(1, f"s{n}")
         assert (await cluster.stores[2].read()).get(Service, f"s{n}") is not None
-    with pytest.raises(NotLeader) as error:
+    with pytest.raises(NotLeader, match="is not the leader"):
         await cluster.create(2, "no")
-    assert error.value.leader == 1
 
 
 async def test_acknowledged_writes_survive_the_leaders_death(cluster):

@@ -246,11 +246,11 @@ def apply_restored_generation(state: BackupState, snapshot: Snapshot) -> Snapsho
     return last if snapshot.id == last.id else replace(snapshot, series=last.series, generation=last.generation)
 
 
-def find_newest_backup(state: BackupState, hostname: str = "") -> Snapshot | None:
-    """Return the newest backup of the volume's current data; with `hostname`, of those that this host can read.
+def find_newest_backup(state: BackupState) -> Snapshot | None:
+    """Return the newest backup of the volume's current data.
 
     A late backup of a lost host has an older generation. A restored backup has the generation that its restore
     created."""
     listed = [apply_restored_generation(state, it) for it in state.snapshots]
-    own = [it for it in listed if it.series == state.series and not (hostname and places.is_elsewhere(it, hostname))]
+    own = [it for it in listed if it.series == state.series]
     return max(own, key=lambda it: (it.generation, it.order), default=None)

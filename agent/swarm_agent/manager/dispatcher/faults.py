@@ -7,7 +7,6 @@ leader changes. The leader adds two checks of its own: that a host reports at al
 from __future__ import annotations
 
 import asyncio
-import logging
 from collections.abc import Callable, Sequence
 
 from msgspec.structs import replace
@@ -22,8 +21,6 @@ from swarm_agent.store.store import Store
 from swarm_agent.store.tx import Tx
 
 from .clocks import Clocks
-
-log = logging.getLogger(__name__)
 
 PERIOD = 5.0  # seconds between looks at the clocks and for missing reports
 PATIENCE = 12  # periods in which a connected host must have a result of each check

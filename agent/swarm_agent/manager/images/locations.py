@@ -19,7 +19,6 @@ class LocalImage(NamedTuple):
 
     reference: str
     node_ids: frozenset[str]
-    architecture: str
 
 
 def needs_of(user: Service | Deployment | None) -> list[str]:
@@ -56,7 +55,7 @@ def local_images(view: Reader, service: Service) -> list[LocalImage]:
     """The images of the service's spec that no registry has. Below feature level 4, none is known."""
     records = ((image, record_of(view, image)) for image in images_of(service.spec.task_template))
     return [
-        LocalImage(image, frozenset((*record.spares, *record.engines)), record.architecture)
+        LocalImage(image, frozenset((*record.spares, *record.engines)))
         for image, record in records
         if record is not None and record.origin == LOCAL
     ]

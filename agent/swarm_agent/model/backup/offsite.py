@@ -22,8 +22,6 @@ from .backups import Snapshot
 OFFSITE = "offsite"
 """The id of the one `Offsite`."""
 
-PATH = "/swarm-agent/v1/offsite"
-
 NEEDS_PASSWORD = "needs-password"
 """The kind of the refusal if state backups are off and the request has no password for them."""
 

@@ -9,7 +9,6 @@ from ..api.client import Client
 from ..api.polling import FOREVER, Tell, ignore, poll
 from ..rules.address_choice import is_public
 
-LABEL = "swarm.encryption"
 PATH = "/swarm-agent/v1/encryption"
 PROGRESS = 10.0  # seconds between the lines of a wait
 

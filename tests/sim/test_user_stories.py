@@ -183,3 +183,9 @@ def test_a_lost_answer_about_the_newer_version_is_no_reason_to_return_to_one_tha
 def test_the_errors_of_the_release_before_the_last_good_one_excuse_nothing():
     *_, last = check(Project(proxy=True, visitors=True), Deploy(flaw=Flaw.PAGE), Deploy(), Deploy(flaw=Flaw.PAGE))
     assert last.code == 1
+
+
+def test_one_rollback_returns_once_the_data_is_restored():
+    steps = Deploy(), Deploy(flaw=Flaw.DROP_AND_WORKER), FollowAdvice(), RollBack()
+    *_, restore, rollback = check(Project(worker=True, database=True, migration=True), *steps)
+    assert "volume restore" in restore.line and rollback.code == 0

@@ -39,7 +39,7 @@ from .changes import (
     describe_migrations,
 )
 from .checks.neighbours import check_restored_names
-from .data.backup_plans import BACKUPS
+from .data.backup_plans import BACKUPS, has_restored_data
 from .data.merges import format_order
 from .data.project_folders import ORDER, PATH, format_folder, parse_files_version, read_mount_labels
 from .data.writes import list_writable_content
@@ -65,7 +65,8 @@ def choose_deployment(state: State, number: int | None) -> Entry:
             raise ClientError(f"deployment {number} of {state.stack} cannot be restored: {choices}")
         return entries[number]
 
-    if kept and state.services and (forward := history.find_forward(state.history)):
+    forward = history.find_forward(state.history)
+    if kept and state.services and forward and not has_restored_data(state.history, state.volumes):
         raise ClientError(
             f"deployment {forward.number} has found that deployment {kept[-1].number} fails the check, "
             "so nothing was changed",

@@ -175,6 +175,12 @@ def advise_data_restore(
     return lines
 
 
+def has_restored_data(history: list[Entry], volumes: Sequence[Json]) -> bool:
+    """Return whether a volume has got other data since the last backup that a deployment has made of it."""
+    last = {it["Volume"]: it["Snapshot"].get("Generation") for entry in history for it in list_finished_backups(entry)}
+    return any(0 < (last.get(it["Name"]) or 0) < it.get("DataGeneration", 0) for it in volumes)
+
+
 def _list_restore_steps(
     backups: list[Json], volumes: Sequence[Json], services: Mapping[str, Json], level: int
 ) -> list[str]:

@@ -7,6 +7,8 @@ in the present state does nothing, so any part of a sequence is a sequence too.
 import asyncio
 from dataclasses import dataclass, fields, replace
 
+from swarm_agent.manager.orchestrator.answer_checks import is_being_checked
+from swarm_agent.model.objects import Service
 from swarm_agent.model.stack.previews import Preview as StoredPreview
 from swarm_agent.model.stack.variables import Variable
 from swarm_client.resources.stack_variables import encode_option
@@ -115,7 +117,8 @@ class Deploy(Command):
         declared = look(user.cluster).declared
         if Flaw.OLD_NAME in user.version.flaws and (earlier := declared.get(user.names["web"])):
             return Flaw.PORT in earlier.version.flaws
-        has_new_proxy = "front" in wanted and wanted["front"] != declared.get("front")
+        proxy = user.cluster.view.by_name(Service, f"{STACK}_front")
+        has_new_proxy = "front" in wanted and (wanted["front"] != declared.get("front") or is_being_checked(proxy))
         is_unclear = user.project.proxy and (has_new_proxy or not user.project.healthcheck)
         return is_unclear and Flaw.PORT in user.version.flaws
 

@@ -185,7 +185,8 @@ def test_the_errors_of_the_release_before_the_last_good_one_excuse_nothing():
     assert last.code == 1
 
 
-def test_one_rollback_returns_once_the_data_is_restored():
-    steps = Deploy(), Deploy(flaw=Flaw.DROP_AND_WORKER), FollowAdvice(), RollBack()
-    *_, restore, rollback = check(Project(worker=True, database=True, migration=True), *steps)
+@pytest.mark.parametrize("attempts", [[], [Deploy(flaw=Flaw.MIGRATION)]])
+def test_one_rollback_returns_once_the_data_is_restored(attempts):
+    steps = Deploy(), Deploy(flaw=Flaw.DROP_AND_WORKER), FollowAdvice(), *attempts, RollBack()
+    _, _, restore, *_, rollback = check(Project(worker=True, database=True, migration=True), *steps)
     assert "volume restore" in restore.line and rollback.code == 0

@@ -66,7 +66,8 @@ def choose_deployment(state: State, number: int | None) -> Entry:
         return entries[number]
 
     forward = history.find_forward(state.history)
-    if kept and state.services and forward and not has_restored_data(state.history, state.volumes):
+    until_then = [it for it in state.history if forward and it.number <= forward.number]
+    if kept and state.services and forward and not has_restored_data(until_then, state.volumes):
         raise ClientError(
             f"deployment {forward.number} has found that deployment {kept[-1].number} fails the check, "
             "so nothing was changed",

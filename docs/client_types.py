@@ -21,15 +21,30 @@ from typing import Any, TypedDict
 
 ROOTS = {
     "api.images": "HostImage",
+    "api.validation": "Proposal Rejection",
+    "backups.state_contents": "SavedContents",
+    "manager.images.safety": "ImageSafety",
     "model.backup.backup_api": "Backups",
+    "model.backup.proofs": "ProofHealth",
+    "model.host.disk_api": "HostDisks JudgedCopy",
+    "model.host.losses": "LossReport",
+    "model.host.reboots": "Absence",
+    "model.levels": "LevelReport",
     "model.network.network_api": "NetworkResource",
+    "model.network.overlaps": "Overlap",
     "model.objects": "Cluster Config Node Secret Service Task",
+    "model.report.quorum": "QuorumReport",
     "model.requests": "NetworkCreateRequest",
+    "model.routing.maintenance": "MaintenanceStatus",
     "model.routing.route_api": "RouteList",
-    "model.stack.deployments": "Deployment KeptService",
-    "model.stack.previews": "Preview PreviewSetup",
-    "model.stack.site_checks": "SiteResult",
-    "model.volume.volume_api": "VolumeInfo",
+    "model.service.ends": "JobRuns RecentKills",
+    "model.service.explanation": "Explanation RebalanceAnswer",
+    "model.stack.deployments": "Beginning Deployment Ending KeptService",
+    "model.stack.previews": "PreviewRequest PreviewSettings",
+    "model.stack.site_checks": "SiteQuestion SiteResult",
+    "model.stack.variables": "Variable",
+    "model.volume.merged_folders": "FolderState",
+    "model.volume.volume_api": "DataWarning VolumeInfo",
 }
 """The structs that clients read or send, by their module in the agent. The structs within them follow."""
 
@@ -59,6 +74,8 @@ def format_type(kind: inspect.Type, found: list[Record]) -> str:
         return kind.cls.__name__
     if isinstance(kind, inspect.EnumType):
         return "str" if issubclass(kind.cls, str) else "int"
+    if isinstance(kind, inspect.LiteralType):
+        return type(kind.values[0]).__name__
     if isinstance(kind, inspect.CollectionType):
         return f"list[{format_type(kind.item_type, found)}]"
     if isinstance(kind, inspect.TupleType):

@@ -6,10 +6,10 @@ from dataclasses import replace
 
 import pytest
 
-from swarm_client.api.answers import parse_answer, to_json
+from swarm_client.api.answers import to_json
 from swarm_client.deploy.checks import uploads
 from swarm_client.deploy.data.outer_folders import check_outer_folders
-from swarm_client.resources.origins import Entry
+from swarm_client.resources.origins import Entry, parse_entry
 
 from .test_merged_folders import WEB, World
 from .test_ownership import COMMIT, origin, sh
@@ -30,7 +30,7 @@ def test_only_untracked_files_of_another_machine_need_consent(tmp_path, on_serve
     world = World(tmp_path)
     (world.folder / "compose.yaml").write_text(json.dumps({"services": {"web": WEB}}))
     sh(world.folder, f"echo a > www/logo; echo b > www/photo; git init -q; {COMMIT} first; {on_server}")
-    entry = parse_answer(Entry, {**to_json(origin(world.folder, "compose.yaml")), "Number": 1, "Result": result})
+    entry = parse_entry({**to_json(origin(world.folder, "compose.yaml")), "Number": 1, "Result": result})
     world.deploy()
     if not is_same_checkout:
         world.folder = shutil.copytree(world.folder, tmp_path / "laptop")
@@ -76,7 +76,7 @@ def test_a_file_is_guarded_until_git_has_it_even_if_this_machine_had_a_copy(tmp_
     sh(world.folder, f"echo a > www/logo; echo a > www/icon; git init -q; {COMMIT} first; echo b > www/photo")
     laptop = shutil.copytree(world.folder, tmp_path / "laptop")
     for script in scripts:
-        history.append(parse_answer(Entry, {**to_json(origin(world.folder, "compose.yaml")), "Result": "succeeded"}))
+        history.append(parse_entry({**to_json(origin(world.folder, "compose.yaml")), "Result": "succeeded"}))
         world.deploy()
         world.folder = laptop
         sh(laptop, script)

@@ -6,6 +6,7 @@ import dataclasses
 import functools
 import types
 import typing
+from collections.abc import Mapping
 from typing import Any, TypeVar
 
 Json = dict[str, Any]
@@ -13,7 +14,7 @@ Answer = TypeVar("Answer")
 _hints_of = functools.cache(typing.get_type_hints)
 
 
-def parse_answer(kind: type[Answer], data: Json) -> Answer:
+def parse_answer(kind: type[Answer], data: Mapping[str, object]) -> Answer:
     """Build a dataclass from a JSON object.
 
     Each field comes from the key of its name, such as `node_id` from NodeID. A field without a key keeps its default,

@@ -2,12 +2,23 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import TypedDict
 
 from .client import Client
 from .errors import ClientError
 
 PATH = "/swarm-agent/v1/caller"
+
+
+class Caller(TypedDict, total=False):
+    """An access key as the agent's api/keyed/handlers.py describes it to its user."""
+
+    Name: str
+    Role: str
+    Stacks: list[str]
+    Allow: list[str]
+    ExpiresAt: str
+    Warning: str
 
 
 class OtherStack(ClientError):
@@ -19,15 +30,16 @@ def has_lost_access(error: ClientError) -> bool:
     return isinstance(error, OtherStack) or error.status == 401
 
 
-def read_access_key(client: Client) -> dict[str, Any]:
-    """Return the access key's Name, Role, Stacks and Allow, or {} for an administrator. Raises ClientError."""
-    return dict(client.find(PATH) or {})  # an older agent has no keys
+def read_access_key(client: Client) -> Caller:
+    """Return the access key, or {} for an administrator. Raises ClientError."""
+    key: Caller | None = client.find(PATH)  # an older agent has no keys
+    return key or {}
 
 
 def list_warnings(client: Client) -> list[str]:
     """Return a warning if the access key expires soon. Errors are ignored; the caller's own requests report them."""
     try:
-        key = client.call("GET", PATH)
+        key: Caller = client.call("GET", PATH)
     except ClientError:
         return []
     if not key.get("Warning"):

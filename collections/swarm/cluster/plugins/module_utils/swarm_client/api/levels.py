@@ -5,6 +5,7 @@ from __future__ import annotations
 
 from .client import Client
 from .errors import ApiError, ClientError, Kind
+from .schema import LevelReport
 
 PATH = "/swarm-agent/v1/level"
 
@@ -16,12 +17,12 @@ def lacks_call(client: Client, error: ClientError, level: int, *, on_any_host: b
     if not _may_be_unknown(error):
         return False
     try:
-        levels = client.get(PATH)
+        levels: LevelReport = client.get(PATH)
     except ApiError as refusal:
         if not _may_be_unknown(refusal):
             raise
         return True  # an agent before 0.5 has no level
-    return bool(levels["Cluster" if on_any_host else "Agent"] < level)
+    return levels["Cluster" if on_any_host else "Agent"] < level
 
 
 def _may_be_unknown(error: ClientError) -> bool:

@@ -4,7 +4,24 @@ from __future__ import annotations
 
 from typing import cast
 
-from .schema import Config, ContainerSpec, NetworkResource, Node, Secret, Service, ServiceSpec, TaskSpec
+from .schema import (
+    AnswerCheck,
+    Config,
+    ConfigReference,
+    ContainerSpec,
+    Mount,
+    NetworkResource,
+    Node,
+    Placement,
+    PortConfig,
+    RestartPolicy,
+    Secret,
+    SecretReference,
+    Service,
+    ServiceSpec,
+    TaskSpec,
+    VolumeOptions,
+)
 
 
 def labels_of(item: Service | Node | Secret | Config | NetworkResource | ServiceSpec) -> dict[str, str]:
@@ -28,3 +45,48 @@ def container_of(spec: ServiceSpec | None) -> ContainerSpec:
 def update_state_of(service: Service | None) -> str:
     """Return the state of a service's last update; "" if it has had none."""
     return ((service or {}).get("UpdateStatus") or {}).get("State", "")
+
+
+def image_of(spec: ServiceSpec | None) -> str:
+    return container_of(spec).get("Image") or ""
+
+
+def replicas_of(spec: ServiceSpec | None) -> int | None:
+    """Return the number of replicas; None in another mode."""
+    return (((spec or {}).get("Mode") or {}).get("Replicated") or {}).get("Replicas")
+
+
+def ports_of(spec: ServiceSpec | None) -> list[PortConfig]:
+    return ((spec or {}).get("EndpointSpec") or {}).get("Ports") or []
+
+
+def volume_options_of(mount: Mount) -> VolumeOptions:
+    return mount.get("VolumeOptions") or {}
+
+
+def file_name_of(reference: SecretReference | ConfigReference) -> str:
+    return (reference.get("File") or {}).get("Name") or ""
+
+
+def placement_of(spec: ServiceSpec | None) -> Placement:
+    return template_of(spec).get("Placement") or {}
+
+
+def hostname_of(node: Node) -> str:
+    return node.get("Description", {}).get("Hostname", "")
+
+
+def node_state_of(node: Node) -> str:
+    return node.get("Status", {}).get("State", "")
+
+
+def restart_policy_of(spec: ServiceSpec | None) -> RestartPolicy:
+    return template_of(spec).get("RestartPolicy") or {}
+
+
+def answer_check_of(service: Service | None) -> AnswerCheck:
+    return (service or {}).get("AnswerCheck") or {}
+
+
+def constraints_of(spec: ServiceSpec | None) -> list[str]:
+    return (template_of(spec).get("Placement") or {}).get("Constraints") or []

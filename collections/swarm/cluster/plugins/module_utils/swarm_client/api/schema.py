@@ -5,6 +5,27 @@ from __future__ import annotations
 from typing import Any, TypedDict
 
 
+class Absence(TypedDict, total=False):
+    Findings: list[LossFinding]
+    Remaining: dict[str, str]
+    Unsettled: dict[str, str]
+    Floating: str
+    OwnPaths: list[str]
+    OtherPaths: list[str]
+
+
+class AccessKey(TypedDict, total=False):
+    ID: str
+    Version: Version
+    CreatedAt: str
+    UpdatedAt: str
+    Name: str
+    PublicKey: str
+    Grant: Grant
+    ExpiresAt: str
+    AddedBy: str
+
+
 class AgentDescription(TypedDict, total=False):
     Version: str
     FeatureLevel: int
@@ -81,6 +102,17 @@ class Baseline(TypedDict, total=False):
     Answers: list[RecordedAnswer]
     Admitting: list[str]
     Visitors: dict[str, AnswerFindings]
+
+
+class Beginning(TypedDict, total=False):
+    Stack: str
+    User: str
+    Commit: str
+    Restores: int
+    Source: ProjectSource
+    Lineage: CommitLineage
+    Inputs: DeploymentInputs
+    Allowed: dict[str, str]
 
 
 class BindOptions(TypedDict, total=False):
@@ -213,6 +245,18 @@ class DNSConfig(TypedDict, total=False):
     Options: list[str]
 
 
+class DataWarning(TypedDict, total=False):
+    ServiceID: str
+    Service: str
+    Volume: str
+    NodeID: str
+    Hostname: str
+    Left: bool
+    Text: str
+    Folder: str
+    Backups: bool
+
+
 class Deployment(TypedDict, total=False):
     ID: str
     Version: Version
@@ -263,6 +307,18 @@ class DiskShortage(TypedDict, total=False):
     Full: bool
 
 
+class DiskUsage(TypedDict, total=False):
+    Paths: list[str]
+    Size: int
+    Used: int
+    Free: int
+    Inodes: int
+    FreeInodes: int
+    Reserve: int
+    FullReserve: int
+    Items: list[UsageItem]
+
+
 class DispatcherConfig(TypedDict, total=False):
     HeartbeatPeriod: int
 
@@ -274,6 +330,13 @@ class Driver(TypedDict, total=False):
 
 class EncryptionConfig(TypedDict, total=False):
     AutoLockManagers: bool
+
+
+class Ending(TypedDict, total=False):
+    Result: str
+    Whole: bool
+    Aftermath: str
+    Allowed: dict[str, str]
 
 
 class Endpoint(TypedDict, total=False):
@@ -296,6 +359,17 @@ class EngineDescription(TypedDict, total=False):
     EngineVersion: str
     Labels: dict[str, str]
     Plugins: list[PluginDescription]
+
+
+class Explanation(TypedDict, total=False):
+    Kind: str
+    ID: str
+    Name: str
+    Facts: list[str]
+    Nodes: list[NodeVerdict]
+    Story: list[HistoryStep]
+    Stack: str
+    Timeline: list[TimelineEntry]
 
 
 class ExternalCA(TypedDict, total=False):
@@ -324,6 +398,15 @@ class FloatingStatus(TypedDict, total=False):
     Problem: str
 
 
+class FolderState(TypedDict, total=False):
+    Files: str
+    Revision: str
+    Conflicts: list[str]
+    Changed: list[str]
+    Removed: list[str]
+    Written: list[str]
+
+
 class ForeignWriter(TypedDict, total=False):
     Name: str
     IsCopy: bool
@@ -349,6 +432,12 @@ class GlobalJob(TypedDict, total=False):
     pass
 
 
+class Grant(TypedDict, total=False):
+    Role: str
+    Stacks: list[str]
+    Allow: list[str]
+
+
 class HealthConfig(TypedDict, total=False):
     Test: list[str]
     Interval: int
@@ -356,6 +445,27 @@ class HealthConfig(TypedDict, total=False):
     StartPeriod: int
     StartInterval: int
     Retries: int
+
+
+class HistoryStep(TypedDict, total=False):
+    TaskID: str
+    ServiceID: str
+    Name: str
+    NodeID: str
+    Hostname: str
+    CreatedAt: str
+    DesiredState: str
+    State: str
+    Since: str
+    Cause: str
+    Why: str
+
+
+class HostDisks(TypedDict, total=False):
+    NodeID: str
+    Hostname: str
+    Disks: list[DiskUsage]
+    Errors: list[str]
 
 
 class HostEncryption(TypedDict, total=False):
@@ -381,6 +491,14 @@ class HostImage(TypedDict, total=False):
     Created: str
 
 
+class HostLoss(TypedDict, total=False):
+    ID: str
+    Hostname: str
+    Severity: str
+    Findings: list[LossFinding]
+    Commands: list[str]
+
+
 class IPAMConfig(TypedDict, total=False):
     Subnet: str
     Range: str
@@ -404,6 +522,16 @@ class IPAMRequestConfig(TypedDict, total=False):
     IPRange: str
     Gateway: str
     AuxiliaryAddresses: dict[str, str]
+
+
+class ImageSafety(TypedDict, total=False):
+    Reference: str
+    State: str
+    Hosts: list[str]
+    Spares: list[str]
+    Services: list[str]
+    Reason: str
+    Lost: bool
 
 
 class Job(TypedDict, total=False):
@@ -442,6 +570,15 @@ class JobOutcome(TypedDict, total=False):
     ExpiredCount: int
 
 
+class JobRuns(TypedDict, total=False):
+    Name: str
+    Schedule: str
+    NextAt: str
+    RetriesForever: bool
+    FormerRuns: list[ListedRun]
+    Runs: list[ListedRun]
+
+
 class JobStatus(TypedDict, total=False):
     JobIteration: Version
     LastExecution: str
@@ -450,6 +587,17 @@ class JobStatus(TypedDict, total=False):
 class JoinTokens(TypedDict, total=False):
     Worker: str
     Manager: str
+
+
+class JudgedCopy(TypedDict, total=False):
+    ID: str
+    NodeID: str
+    Hostname: str
+    Volume: str
+    Size: int
+    ChangedAt: str
+    Standing: str
+    Reason: str
 
 
 class KeptBlob(TypedDict, total=False):
@@ -471,10 +619,91 @@ class KeptService(TypedDict, total=False):
     Volumes: list[str]
 
 
+class Kill(TypedDict, total=False):
+    Service: str
+    Host: str
+    Text: str
+
+
+class LeftAlone(TypedDict, total=False):
+    Service: str
+    Reason: str
+
+
+class LevelReport(TypedDict, total=False):
+    Agent: int
+    Cluster: int
+    Nodes: list[NodeLevel]
+
+
 class Limits(TypedDict, total=False):
     NanoCPUs: int
     MemoryBytes: int
     Pids: int
+
+
+class ListedRun(TypedDict, total=False):
+    Number: int | None
+    Result: str
+    StartedAt: str
+    Seconds: float
+    ExitCode: int | None
+    Cause: str
+    Text: str
+    Remedy: str
+    TaskID: str
+    Host: str
+    Count: int
+    FirstTime: str
+
+
+class LossFinding(TypedDict, total=False):
+    Kind: str
+    Name: str
+    Severity: str
+    Text: str
+    Remedy: str
+    Cost: str
+    Tasks: int
+
+
+class LossReport(TypedDict, total=False):
+    Severity: str
+    Summary: str
+    Hosts: list[HostLoss]
+    Unchecked: int
+    NoOffsiteCopy: bool
+
+
+class LostNode(TypedDict, total=False):
+    ID: str
+    Hostname: str
+    Addr: str
+    ManagerAddr: str
+
+
+class MaintenanceSettings(TypedDict, total=False):
+    Allow: list[str]
+    RetryAfter: int
+    Page: str
+
+
+class MaintenanceStatus(TypedDict, total=False):
+    Enabled: bool
+    Since: str
+    User: str
+    Settings: MaintenanceSettings
+    Warnings: list[str]
+
+
+class ManagerPosition(TypedDict, total=False):
+    RaftID: int
+    Address: str
+    HasLeader: bool
+    Term: int
+    Index: int
+    Dismissed: list[int]
+    Lost: list[str]
 
 
 class ManagerStatus(TypedDict, total=False):
@@ -633,6 +862,13 @@ class NodeDescription(TypedDict, total=False):
     Ports: list[str]
 
 
+class NodeLevel(TypedDict, total=False):
+    ID: str
+    Hostname: str
+    Level: int
+    Version: str
+
+
 class NodeSpec(TypedDict, total=False):
     Name: str
     Labels: dict[str, str]
@@ -652,11 +888,26 @@ class NodeTLSInfo(TypedDict, total=False):
     CertIssuerPublicKey: str
 
 
+class NodeVerdict(TypedDict, total=False):
+    NodeID: str
+    Hostname: str
+    Objections: list[str]
+
+
 class ObservedEnd(TypedDict, total=False):
     Cause: str
     Killed: bool
     Undrained: bool
     LostProcess: bool
+
+
+class ObservedNode(TypedDict, total=False):
+    ID: str
+    Hostname: str
+    Addr: str
+    Votes: bool
+    Presence: str
+    Position: ManagerPosition
 
 
 class OffsiteInfo(TypedDict, total=False):
@@ -667,6 +918,13 @@ class OffsiteInfo(TypedDict, total=False):
 
 class OrchestrationConfig(TypedDict, total=False):
     TaskHistoryRetentionLimit: int
+
+
+class Overlap(TypedDict, total=False):
+    Network: str
+    Vital: bool
+    Problem: str
+    Remedy: str
 
 
 class OwnProxy(TypedDict, total=False):
@@ -687,6 +945,15 @@ class Placement(TypedDict, total=False):
 
 class PlacementPreference(TypedDict, total=False):
     Spread: SpreadOver
+
+
+class PlannedMove(TypedDict, total=False):
+    Service: str
+    TaskID: str
+    Slot: int
+    Source: str
+    Target: str
+    Reason: str
 
 
 class Platform(TypedDict, total=False):
@@ -711,21 +978,11 @@ class PortStatus(TypedDict, total=False):
     Ports: list[PortConfig]
 
 
-class Preview(TypedDict, total=False):
-    ID: str
-    Version: Version
-    CreatedAt: str
-    UpdatedAt: str
+class PreviewRequest(TypedDict, total=False):
     Project: str
     Branch: str
-    Host: str
     Hosts: list[str]
-    SecondsLeft: int
-    Memory: int
-    Seed: str
-    Copies: dict[str, SeedCopy]
-    IsSeeded: bool
-    IsRemoved: bool
+    MustExist: bool
 
 
 class PreviewSettings(TypedDict, total=False):
@@ -737,15 +994,6 @@ class PreviewSettings(TypedDict, total=False):
     Certificates: int
     Allow: list[str]
     Isolated: bool
-
-
-class PreviewSetup(TypedDict, total=False):
-    ID: str
-    Version: Version
-    CreatedAt: str
-    UpdatedAt: str
-    Settings: PreviewSettings
-    Certified: dict[str, str]
 
 
 class Privileges(TypedDict, total=False):
@@ -775,6 +1023,16 @@ class ProjectSource(TypedDict, total=False):
     Path: str
 
 
+class ProofHealth(TypedDict, total=False):
+    State: str
+    Problem: str
+    NextAt: str
+    Run: ProofRun
+    Proven: ProofOutcome
+    Failure: ProofOutcome
+    Last: ProofOutcome
+
+
 class ProofInfo(TypedDict, total=False):
     State: str
     Problem: str
@@ -782,6 +1040,73 @@ class ProofInfo(TypedDict, total=False):
     Backup: str
     Verdict: str
     RestoreSeconds: float
+
+
+class ProofOutcome(TypedDict, total=False):
+    Run: str
+    Verdict: str
+    EndedAt: str
+    Hostname: str
+    Snapshot: Snapshot
+    RestoreSeconds: float
+    Reason: str
+    Output: str
+    Repairs: list[str]
+    Setup: str
+
+
+class ProofRun(TypedDict, total=False):
+    ID: str
+    NodeID: str
+    Hostname: str
+    StartedAt: str
+    Phase: str
+    Sources: list[ProofSource]
+    ServiceID: str
+    Slot: int
+    Setup: str
+    Note: str
+
+
+class ProofSource(TypedDict, total=False):
+    VolumeID: str
+    Snapshot: Snapshot
+    Holders: list[str]
+
+
+class Proposal(TypedDict, total=False):
+    Network: NetworkCreateRequest
+    Secret: SecretSpec
+    Config: ConfigSpec
+    Service: ServiceSpec
+    RemoveService: str
+    Revive: KeptBlob
+
+
+class QuorumRecovery(TypedDict, total=False):
+    At: str
+    Lost: list[LostNode]
+    Managers: list[str]
+    Dismissed: list[int]
+    Finished: bool
+
+
+class QuorumReport(TypedDict, total=False):
+    State: str
+    Error: str
+    NodeID: str
+    ClusterID: str
+    Address: str
+    HasLeader: bool
+    Position: ManagerPosition
+    Leaderless: float
+    ChangedAt: str
+    Nodes: list[ObservedNode]
+    Volumes: list[VolumeAtRisk]
+    Recovery: QuorumRecovery
+    FromBackup: bool
+    AccessKeys: list[str]
+    Forcing: bool
 
 
 class RaftConfig(TypedDict, total=False):
@@ -792,9 +1117,28 @@ class RaftConfig(TypedDict, total=False):
     HeartbeatTick: int
 
 
+class RebalanceAnswer(TypedDict, total=False):
+    Moves: list[PlannedMove]
+    LeftAlone: list[LeftAlone]
+
+
+class RecentKills(TypedDict, total=False):
+    Kills: list[Kill]
+    Stopping: int
+
+
 class RecordedAnswer(TypedDict, total=False):
     Probe: TaskProbe
     Reply: ProbeReply
+
+
+class Rejection(TypedDict, total=False):
+    Change: int
+    Part: str
+    Message: str
+    Warning: bool
+    Kind: str
+    Grant: str
 
 
 class Replicated(TypedDict, total=False):
@@ -883,6 +1227,53 @@ class SELinuxContext(TypedDict, total=False):
     Level: str
 
 
+class SavedContents(TypedDict, total=False):
+    ClusterID: str
+    Root: str
+    IsCopy: bool
+    Autolock: bool
+    Encrypted: bool
+    DataPathPort: int
+    CertificateSeconds: int
+    Subnets: list[str]
+    Floating: list[str]
+    Hosts: list[SavedHost]
+    Volumes: list[SavedVolume]
+    Names: list[SavedName]
+    Services: list[str]
+    AccessKeys: list[AccessKey]
+    PageTokens: list[str]
+    Unmanaged: dict[str, list[str]]
+    Built: dict[str, str]
+    UnknownVolumes: list[str]
+    Unlisted: list[str]
+
+
+class SavedHost(TypedDict, total=False):
+    ID: str
+    Hostname: str
+    Address: str
+    Manager: str
+    Router: bool
+
+
+class SavedName(TypedDict, total=False):
+    Name: str
+    Certificate: str
+    NotAfter: int
+
+
+class SavedVolume(TypedDict, total=False):
+    Name: str
+    NodeID: str
+    Snapshot: Snapshot
+    Problem: str
+    InSet: Snapshot
+    Mix: str
+    Note: str
+    Warnings: list[str]
+
+
 class SeccompOpts(TypedDict, total=False):
     Mode: str
     Profile: str
@@ -908,14 +1299,6 @@ class SecretSpec(TypedDict, total=False):
     Data: str
     Driver: Driver
     Templating: Driver
-
-
-class SeedCopy(TypedDict, total=False):
-    Source: str
-    Job: str
-    NodeID: str
-    BackupJob: str
-    BackupTime: str
 
 
 class Service(TypedDict, total=False):
@@ -1090,6 +1473,18 @@ class TaskWait(TypedDict, total=False):
     Since: str
 
 
+class TimelineEntry(TypedDict, total=False):
+    Time: str
+    FirstTime: str
+    Kind: str
+    Cause: str
+    Text: str
+    Remedy: str
+    Failed: bool
+    Count: int
+    LogTasks: list[str]
+
+
 class TmpfsOptions(TypedDict, total=False):
     SizeBytes: int
     Mode: int
@@ -1125,8 +1520,43 @@ class UpdateStatus(TypedDict, total=False):
     Obstacle: str
 
 
+class UsageItem(TypedDict, total=False):
+    Kind: str
+    Stack: str
+    Name: str
+    Size: int
+
+
+class Variable(TypedDict, total=False):
+    ID: str
+    Version: Version
+    CreatedAt: str
+    UpdatedAt: str
+    Stack: str
+    Name: str
+    Data: str
+    Files: list[str]
+    User: str
+    ExpiresAt: str
+
+
 class Version(TypedDict, total=False):
     Index: int
+
+
+class VolumeAtRisk(TypedDict, total=False):
+    Name: str
+    NodeID: str
+    Backup: str
+    Time: str
+    Generation: int
+    Number: int
+    Dump: bool
+    LastTime: str
+    LastHosts: list[str]
+    Constraints: list[str]
+    Mix: str
+    Note: str
 
 
 class VolumeInfo(TypedDict, total=False):

@@ -10,6 +10,7 @@ from ..api.answers import Json, parse_answer
 from ..api.client import Client
 from ..api.errors import ApiError, ClientError, Kind
 from ..api.polling import FOREVER, Tell, ignore, poll, read_patiently
+from ..api.schema import Snapshot
 from ..rules.remedies import advise_verb
 from ..rules.words import format_age, format_stamp, parse_stamp
 from .volumes import make_volume_path, read_backups
@@ -33,7 +34,7 @@ class Backup:
     number: int = 0
     hostname: str = ""
     cause: str = ""  # scheduled, manual or automatic; empty below level 6
-    json: Json = field(default_factory=dict)
+    json: Snapshot = field(default_factory=Snapshot)
 
     @property
     def short_id(self) -> str:

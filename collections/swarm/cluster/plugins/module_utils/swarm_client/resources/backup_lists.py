@@ -8,10 +8,11 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
 
-from ..api.answers import Json, parse_answer
+from ..api.answers import parse_answer
 from ..api.client import Client
 from ..api.errors import ClientError, convert_error
 from ..api.polling import Tell, ignore
+from ..api.schema import BackupHealth
 from ..rules import backup_choice
 from ..rules.remedies import advise_verb
 from ..rules.typed_times import format_zoned_time
@@ -28,7 +29,7 @@ class BackupList:
     newest: str = ""
     snapshots: tuple[Backup, ...] = ()
     elsewhere: tuple[Backup, ...] = ()
-    health: Json = field(default_factory=dict)
+    health: BackupHealth = field(default_factory=BackupHealth)
     skipped: tuple[str, ...] = ()
 
     @property

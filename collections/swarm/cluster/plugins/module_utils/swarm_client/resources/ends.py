@@ -6,6 +6,7 @@ from ..api.answers import Json
 from ..api.client import Client, join_path
 from ..api.errors import ApiError
 from ..api.levels import lacks_call
+from ..api.schema import Explanation
 from ..rules import levels
 from .logs import read_last_lines
 
@@ -27,7 +28,7 @@ def read_causes(client: Client, stack: str) -> dict[str, str]:
 def read_explanation(client: Client, term: str, kind: str = "", lines: int = LAST_LINES) -> Json:
     """Explain a service, a task or a node. Each entry of `Timeline` gets `Lines`: the last lines of its failed tasks,
     by task id. `Notices` says why some are missing. Raises ClientError."""
-    answer = client.get(join_path(EXPLAIN, term), kind=kind or None)
+    answer: Explanation = client.get(join_path(EXPLAIN, term), kind=kind or None)
     entries = answer.get("Timeline") or []
     ids = list(dict.fromkeys(id_ for entry in entries for id_ in entry["LogTasks"])) if lines else []
     by_task: dict[str, list[str]] = {}
@@ -36,6 +37,5 @@ def read_explanation(client: Client, term: str, kind: str = "", lines: int = LAS
         found = read_last_lines(client, answer.get("Stack", ""), ids[start : start + TASKS_AT_ONCE], lines)
         by_task.update(found.by_task)
         notices += found.notices
-    for entry in entries:
-        entry["Lines"] = {id_: by_task[id_] for id_ in entry["LogTasks"] if id_ in by_task}
-    return {**answer, "Timeline": entries, "Notices": list(dict.fromkeys(notices))}
+    timeline = [{**it, "Lines": {id_: by_task[id_] for id_ in it["LogTasks"] if id_ in by_task}} for it in entries]
+    return {**answer, "Timeline": timeline, "Notices": list(dict.fromkeys(notices))}

@@ -6,13 +6,13 @@ import contextlib
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any
 
-from ..api.answers import Json, parse_answer, to_json
 from ..api.client import Client
 from ..api.errors import ClientError
 from ..api.failover import write_once
+from ..api.schema import DeploymentBackup, Ending, KeptService
 from ..rules import levels
 from . import volumes
-from .origins import Entry, Origin, Revision
+from .origins import Entry, Origin, make_beginning, parse_entry
 
 PATH = "/swarm-agent/v1/deployments"
 FORWARD, DOWN = "forward", "down"
@@ -21,7 +21,7 @@ FORWARD, DOWN = "forward", "down"
 
 def read_history(client: Client, stack: str, level: int) -> list[Entry]:
     """Return a stack's deployments, oldest first."""
-    return [parse_answer(Entry, it) for it in client.get(PATH, stack=stack)] if level >= levels.HISTORY else []
+    return [parse_entry(it) for it in client.get(PATH, stack=stack)] if level >= levels.HISTORY else []
 
 
 def find_last_success(entries: Sequence[Entry]) -> Entry:
@@ -48,9 +48,10 @@ def find_forward(entries: Sequence[Entry]) -> Entry | None:
     return next((it for it in reversed(entries) if it.number > good and it.aftermath == FORWARD), None)
 
 
-def read_deployed_services(client: Client, entry: Entry) -> dict[str, Json]:
+def read_deployed_services(client: Client, entry: Entry) -> dict[str, KeptService]:
     """Return the services of a kept deployment, by name."""
-    return {it["Spec"]["Name"]: it for it in client.get(f"{PATH}/{entry.id}/services")}
+    services: list[KeptService] = client.get(f"{PATH}/{entry.id}/services")
+    return {it["Spec"]["Name"]: it for it in services}
 
 
 def delete_history(client: Client, stack: str) -> None:
@@ -88,11 +89,9 @@ class Recorder:
             self._entry = Entry()
             with self._warn_on_error():
                 if volumes.read_feature_level(self._client) >= levels.HISTORY:
-                    ours, unknown = to_json(self._origin), to_json(Revision())
-                    known = {key: ours[key] for key in unknown if ours[key] != unknown[key]}
-                    request = {**known, "Stack": self._stack, "Allowed": self.allowed}
+                    request = make_beginning(self._stack, self._origin, self.allowed)
                     self._entry = _write_twice(
-                        lambda: parse_answer(Entry, self._client.post(PATH, request)),
+                        lambda: parse_entry(self._client.post(PATH, request)),
                         lambda: self._find_own_entry("running"),
                     )
 
@@ -112,7 +111,7 @@ class Recorder:
         try:
             if self._entry and self._entry.id:
                 path = f"{PATH}/{self._entry.id}/backups"
-                write_once(lambda: self._client.post(path, {"Volume": volume, "Job": job, "Before": before}))
+                write_once(lambda: self._client.post(path, DeploymentBackup(Volume=volume, Job=job, Before=before)))
         except ClientError as error:
             self._warnings.append(f"the history may lack the backup of {volume}, which can then expire: {error.reason}")
 
@@ -130,8 +129,9 @@ class Recorder:
             if self._entry and self._entry.id:
                 with self._warn_on_error():
                     path = f"{PATH}/{self._entry.id}/end"
-                    ending = {"Result": result, "Allowed": self.allowed, "Whole": self.is_whole}
-                    ending |= {"Aftermath": self.aftermath} if self.aftermath else {}
+                    ending = Ending(Result=result, Allowed=self.allowed, Whole=self.is_whole)
+                    if self.aftermath:
+                        ending["Aftermath"] = self.aftermath
                     _write_twice(lambda: self._client.post(path, ending), lambda: self._find_own_entry(result))
 
     @contextlib.contextmanager

@@ -4,23 +4,23 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 
-from ..api.answers import Json
 from ..api.client import Client
 from ..api.errors import ClientError
 from ..api.polling import poll
 from ..rules.reasons import lacks_image
+from ..api.schema import HostImage, ImageSafety
 from .service_values import image_name
 
 PATH = "/swarm-agent/v1/images"
 DONE = "done"
 
 
-def list_image_hosts(client: Client, name: str) -> list[Json]:
+def list_image_hosts(client: Client, name: str) -> list[HostImage]:
     """Return what each host has of an image, or without a name all images of all hosts."""
     return list(client.get(PATH, name=name))
 
 
-def describe_silence(hosts: Iterable[Json]) -> str:
+def describe_silence(hosts: Iterable[HostImage]) -> str:
     """Return the hosts that are up and have not said whether they have an image, with their reasons; or ""."""
     silent = (it for it in hosts if it.get("Ready") and "Error" in it and not lacks_image(it))
     return "; ".join(f"{it['Hostname']}: {it['Error']}" for it in silent)
@@ -51,22 +51,22 @@ def push_image(
 
 def find_lost(client: Client, stack: str, images: Iterable[str]) -> set[str]:
     """Return those of a stack's images that no registry and no host has. A host that is down still has its images."""
-    copies = client.get(f"{PATH}/copies", stack=stack)
+    copies: list[ImageSafety] = client.get(f"{PATH}/copies", stack=stack)
     lost_ids = {it["Reference"].rpartition("@")[2] for it in copies if it.get("Lost")}
     return {image for image in images if (image.partition("@")[2] or image_name(image)) in lost_ids}
 
 
-def is_under_way(image: Json) -> bool:
+def is_under_way(image: ImageSafety) -> bool:
     """Return whether the cluster still checks or copies an image."""
     return image["State"] in ("checking", "copying")
 
 
 def await_copies(
-    client: Client, timeout: float, is_busy: Callable[[Json], bool] = is_under_way, **query: str
-) -> list[Json]:
+    client: Client, timeout: float, is_busy: Callable[[ImageSafety], bool] = is_under_way, **query: str
+) -> list[ImageSafety]:
     """Return the needed images that no registry has, as soon as none is busy or at the timeout."""
     for _waited in poll(timeout):
-        images = list(client.get(f"{PATH}/copies", **query))
+        images: list[ImageSafety] = client.get(f"{PATH}/copies", **query)
         if not any(map(is_busy, images)):
             break
     return images

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from ..api.answers import Json
 from ..api.client import Client, join_path
 from ..api.errors import ClientError
+from ..api.parts import labels_of
 from ..api.polling import FOREVER, Tell, ignore, poll, read_patiently
+from ..api.schema import JobRuns, ListedRun, Service
 from ..rules import levels
-from .patch import read
 from .volumes import require_release
 
 SUCCEEDED = "succeeded"
@@ -15,15 +15,15 @@ _OPEN = ("running", "retrying")
 _JOBS = "/swarm-agent/v1/jobs"
 
 
-def is_job(service: Json) -> bool:
+def is_job(service: Service) -> bool:
     """Return whether a service is a job with recorded runs. The job of a one-off command is not."""
-    is_command = "swarm.run.of" in (read(service, "Spec.Labels") or {})
+    is_command = "swarm.run.of" in labels_of(service)
     return not is_command and any(mode.endswith("Job") for mode in service["Spec"]["Mode"])
 
 
-def is_scheduled(service: Json) -> bool:
+def is_scheduled(service: Service) -> bool:
     """Return whether a service is a job that runs on a schedule."""
-    return "swarm.job.cron" in (read(service, "Spec.Labels") or {})
+    return "swarm.job.cron" in labels_of(service)
 
 
 def require_level(client: Client) -> None:
@@ -31,9 +31,10 @@ def require_level(client: Client) -> None:
     require_release(client, levels.JOB_RUNS, "listing and starting job runs")
 
 
-def read_runs(client: Client, name: str) -> Json:
-    """Return a job's `Name`, `Schedule`, `NextAt` and `Runs`, oldest first."""
-    return dict(client.get(join_path(_JOBS, name, "runs")))
+def read_runs(client: Client, name: str) -> JobRuns:
+    """Return a job with its runs, oldest first."""
+    job: JobRuns = client.get(join_path(_JOBS, name, "runs"))
+    return job
 
 
 def require_idle(client: Client, name: str, remedy: str) -> None:
@@ -48,12 +49,12 @@ def start_run(client: Client, name: str, *, replace: bool = False) -> int:
     return int(client.post(join_path(_JOBS, name, "runs"), replace=replace or None)["Number"])
 
 
-def await_run(client: Client, name: str, number: int, timeout: float = FOREVER, tell: Tell = ignore) -> Json:
+def await_run(client: Client, name: str, number: int, timeout: float = FOREVER, tell: Tell = ignore) -> ListedRun:
     """Return a run when it has ended. If its restart policy never gives up, return it after its first failure."""
     told = ""
     for _waited in poll(timeout, 0.5):
         job = read_patiently(lambda: read_runs(client, name), "the run continues")
-        run: Json | None = next((it for it in job["Runs"] if it["Number"] == number), None)
+        run = next((it for it in job["Runs"] if it["Number"] == number), None)
         if run is None:
             raise ClientError(f"run {number} of {name} was replaced by a later one")
         if run["Result"] not in _OPEN or (run["Result"] == "retrying" and job["RetriesForever"]):
@@ -64,7 +65,7 @@ def await_run(client: Client, name: str, number: int, timeout: float = FOREVER, 
     raise ClientError(f"run {number} of {name} has not ended after {timeout:g} s; it continues")
 
 
-def require_success(name: str, run: Json) -> None:
+def require_success(name: str, run: ListedRun) -> None:
     """Raise the cause of a run that has not succeeded."""
     if run["Result"] == SUCCEEDED:
         return

@@ -7,6 +7,7 @@ import time
 from ..api.client import Client
 from ..api.errors import ClientError
 from ..api.polling import poll
+from ..api.schema import RecentKills
 
 PATH = "/swarm-agent/v1/kills"
 LAST_STOP = 16.0  # seconds; open requests and the default grace period, after which a stopping task is killed
@@ -25,7 +26,8 @@ class KillWatch:
         A stack's old tasks may outlast its update, so it waits for those whose end is near."""
         try:
             for _waited in poll(LAST_STOP if stack else 0, POLL):
-                answer = self._client.get(PATH, stack=stack or None, seconds=f"{time.monotonic() - self._began:.3f}")
+                seconds = f"{time.monotonic() - self._began:.3f}"
+                answer: RecentKills = self._client.get(PATH, stack=stack or None, seconds=seconds)
                 if not answer["Stopping"]:
                     break
         except ClientError:  # an older cluster lacks the call, and a lost one has an error of its own

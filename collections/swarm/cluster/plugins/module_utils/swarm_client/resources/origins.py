@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 
-from ..api.answers import Json
+from ..api.schema import Beginning, Deployment, DeploymentBackup, DeploymentInputs, ProjectSource
 from .inputs import Inputs
 
 _ONLY = "(only "
@@ -86,15 +86,72 @@ class Entry(Revision):
     whole: bool = False  # it has not succeeded, but has left no mix of two releases
     aftermath: str = ""  # history.FORWARD or history.DOWN, after some failures
     images: tuple[str, ...] = ()
-    backups: tuple[Json, ...] = ()
+    backups: tuple[DeploymentBackup, ...] = ()
     evidence: dict[str, str] = field(default_factory=dict)  # by service: what its answer check has seen
     allowed: dict[str, str] = field(default_factory=dict)  # the fact of each waived finding
-    json: Json = field(default_factory=dict)
+    json: Deployment = field(default_factory=Deployment)
 
     def has_deployed(self, service: str) -> bool:
         """Return whether it deployed this service from the files, and did not just record its existing spec."""
         named = self.commit.partition(_ONLY)[2]
         return not named.endswith(")") or service in named[:-1].split(", ")  # the cluster cuts a long list off
+
+
+def parse_entry(found: Deployment) -> Entry:
+    """Return the entry for a deployment in the API's format. An older agent omits the later fields."""
+    source, lineage, inputs = found.get("Source"), found.get("Lineage", {}), found.get("Inputs", {})
+    return Entry(
+        user=found.get("User", ""),
+        commit=found.get("Commit", ""),
+        restores=found.get("Restores", 0),
+        source=None if source is None else _parse_source(source),
+        lineage=Lineage(tuple(lineage.get("Ancestors", ())), lineage.get("Time", 0), lineage.get("Branch", "")),
+        inputs=_parse_inputs(inputs),
+        id=found.get("ID", ""),
+        number=found.get("Number", 0),
+        created_at=found.get("CreatedAt", ""),
+        result=found.get("Result", ""),
+        kept=found.get("Kept", False),
+        whole=found.get("Whole", False),
+        aftermath=found.get("Aftermath", ""),
+        images=tuple(found.get("Images", ())),
+        backups=tuple(found.get("Backups", ())),
+        evidence=found.get("Evidence", {}),
+        allowed=found.get("Allowed", {}),
+        json=found,
+    )
+
+
+def _parse_source(found: ProjectSource) -> Source:
+    return Source(found.get("Remote", ""), tuple(found.get("Roots", ())), found.get("Path", ""))
+
+
+def _parse_inputs(found: DeploymentInputs) -> Inputs:
+    checkouts = tuple(found.get("Checkouts", ()))
+    return Inputs(checkouts, found.get("ChosenBy", ""), found.get("Files", {}), found.get("Sources", {}))
+
+
+def make_beginning(stack: str, revision: Revision, allowed: dict[str, str]) -> Beginning:
+    """Return the request that begins an entry. It omits what is unknown, so that the entry can inherit it."""
+    request = Beginning(Stack=stack, Allowed=allowed)
+    if revision.user:
+        request["User"] = revision.user
+    if revision.commit:
+        request["Commit"] = revision.commit
+    if revision.restores:
+        request["Restores"] = revision.restores
+    if source := revision.source:
+        request["Source"] = {"Remote": source.remote, "Roots": list(source.roots), "Path": source.path}
+    if (lineage := revision.lineage) != Lineage():
+        request["Lineage"] = {"Ancestors": list(lineage.ancestors), "Time": lineage.time, "Branch": lineage.branch}
+    if (inputs := revision.inputs) != Inputs():
+        request["Inputs"] = {
+            "Checkouts": list(inputs.checkouts),
+            "ChosenBy": inputs.chosen_by,
+            "Files": inputs.files,
+            "Sources": inputs.sources,
+        }
+    return request
 
 
 def limit_origin(origin: Origin, services: list[str]) -> Origin:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from typing import Any, TypedDict
+from typing import Any, TypedDict, cast
 
 from ..api import caller
 from ..api.answers import Json
@@ -11,6 +11,7 @@ from ..api.client import Client, join_path
 from ..api.errors import ClientError
 from ..api.failover import write_once
 from ..api.polling import poll
+from ..api.schema import PreviewRequest, PreviewSettings, VolumeInfo
 from ..rules import levels
 from ..rules import preview_names as names
 from ..rules.values import SECOND, duration, size
@@ -18,6 +19,37 @@ from .volumes import require_release
 
 PATH, SETUPS = "/swarm-agent/v1/previews", "/swarm-agent/v1/preview-setups"
 DEFAULTS: Json = {"seed": "", "limit": 5, "lifetime": "7d", "memory": "1G", "certificates": 20, "allow": []}
+
+
+class Preview(TypedDict):
+    """A preview as the agent's api/previews.py describes it. The agent has no struct for this and the next class."""
+
+    Project: str
+    Branch: str
+    Stack: str
+    Host: str
+    URLs: list[str]
+    ExpiresAt: str
+    Seed: str
+    IsSeeded: bool
+    Seeded: dict[str, str]  # the time of each volume's backup
+    IsRemoved: bool
+    WaitsFor: dict[str, str]  # "up" or "down", by host
+    Health: str  # only in a list, like the next one
+    Problem: str
+    Errors: dict[str, str]  # only after a step of the seeding
+
+
+class Setup(TypedDict):
+    """A project's settings. A list has `Project` and `Previews`, and the answer to a change `Keys` and `Warnings`."""
+
+    Project: str
+    Previews: list[Preview]
+    Keys: list[str]
+    Warnings: list[str]
+    Settings: PreviewSettings
+    OriginalHosts: dict[str, str]
+    SeedQueues: list[str]
 
 
 class PreviewTarget(TypedDict):
@@ -35,7 +67,7 @@ class PreviewTarget(TypedDict):
     queues: list[str]  # the seed's volumes with queues, until the preview has its data
 
 
-def make_request(target: PreviewTarget, services: Iterable[Json]) -> Json:
+def make_request(target: PreviewTarget, services: Iterable[Json]) -> PreviewRequest:
     """Return the request that creates or renews a preview, with the host names of these declared services."""
     labels = (pair for service in services for pair in service["labels"].items())
     hosts = {host for label, text in labels if names.HOST_LABEL.fullmatch(label) for host in text.split(",")}
@@ -47,17 +79,17 @@ def make_request(target: PreviewTarget, services: Iterable[Json]) -> Json:
     }
 
 
-def list_setups(client: Client) -> list[Json]:
+def list_setups(client: Client) -> list[Setup]:
     """Return each project's Settings and Previews."""
     return list(client.find(PATH) or ())  # an older agent has none
 
 
-def find_setup(client: Client, project: str) -> Json | None:
+def find_setup(client: Client, project: str) -> Setup | None:
     """Return a project's Settings and Previews, or None."""
     return next((it for it in list_setups(client) if it["Project"] == project), None)
 
 
-def require_setup(client: Client, project: str) -> Json:
+def require_setup(client: Client, project: str) -> Setup:
     """Return a project's Settings and Previews, or say why there are none."""
     require_release(client, levels.PREVIEWS, "a preview")
     if (setup := find_setup(client, project)) is None:
@@ -67,19 +99,19 @@ def require_setup(client: Client, project: str) -> Json:
     return setup
 
 
-def find_preview(client: Client, stack: str) -> Json | None:
+def find_preview(client: Client, stack: str) -> Preview | None:
     """Return the preview that has this stack, also while it is being removed."""
     return next((it for setup in list_setups(client) for it in setup["Previews"] if it["Stack"] == stack), None)
 
 
-def omit_preview_volumes(client: Client, volumes: list[Json]) -> list[Json]:
+def omit_preview_volumes(client: Client, volumes: list[VolumeInfo]) -> list[VolumeInfo]:
     """Return the volumes that must outlast their host. A preview ends with it."""
     return [it for it in volumes if not (names.read_stack(it["Name"]) and find_preview(client, it.get("Stack", "")))]
 
 
-def select_preview(setup: Json, branch: str) -> Json | None:
+def select_preview(setup: Setup, branch: str) -> Preview | None:
     """Return a branch's preview, or None. A stack or host name in its place must not pass for one that has gone."""
-    by_stack: dict[str, Json] = {it["Stack"]: it for it in setup["Previews"]}
+    by_stack = {it["Stack"]: it for it in setup["Previews"]}
     if found := by_stack.get(names.name_stack(setup["Project"], branch)):
         return found
     for it in by_stack.values():
@@ -88,7 +120,7 @@ def select_preview(setup: Json, branch: str) -> Json | None:
     return None
 
 
-def choose_target(setup: Json, branch: str) -> PreviewTarget:
+def choose_target(setup: Setup, branch: str) -> PreviewTarget:
     """Return the names and limits of a branch's preview. One that exists keeps its host name and seed."""
     project, settings = setup["Project"], setup["Settings"]
     stack = names.name_stack(project, branch)
@@ -121,14 +153,14 @@ def redirect_advice(text: str, target: PreviewTarget) -> str:
     return text.replace("`swarm env ", f"`swarm -p {names.name_set(target['project'])} env ")
 
 
-def build_settings(given: Mapping[str, Any]) -> Json:
+def build_settings(given: Mapping[str, Any]) -> PreviewSettings:
     """Return the API's settings for the options that are not None. Raises ValueError."""
     settings = {name.title(): given[name] for name in ("domain", "isolated", *DEFAULTS) if given.get(name) is not None}
     if "Lifetime" in settings:
         settings["Lifetime"] = duration(settings["Lifetime"]) // SECOND
     if "Memory" in settings:
         settings["Memory"] = size(settings["Memory"])
-    return settings
+    return cast(PreviewSettings, settings)  # each option has the name of its key
 
 
 def warn_of_queues(project: str, volumes: Iterable[str]) -> list[str]:

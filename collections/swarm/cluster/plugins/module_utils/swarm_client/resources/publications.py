@@ -6,9 +6,9 @@ import ipaddress
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from ..api.answers import Json
+from ..api.parts import labels_of, placement_of, ports_of, spec_of
+from ..api.schema import Node, PortConfig, Service, ServiceSpec
 from .constraints import meets_constraints
-from .patch import labels_of, read
 from .survey import Port
 
 
@@ -22,7 +22,7 @@ class Publication:
     subnets: tuple[str, ...]  # empty for all addresses
     constraints: tuple[str, ...]
 
-    def covers(self, node: Json, port: Port) -> bool:
+    def covers(self, node: Node, port: Port) -> bool:
         """Return whether it gets traffic that is meant for this port of a node."""
         if (self.number, self.protocol) != (port.number, port.protocol):
             return False
@@ -37,7 +37,7 @@ def _has_address(subnet: str, address: str) -> bool:
         return False
 
 
-def list_port_addresses(service: Json, port: Json) -> list[str]:
+def list_port_addresses(service: Service | ServiceSpec, port: PortConfig) -> list[str]:
     """Return the addresses to which a service's labels limit one of its declared ports.
 
     It is empty for all addresses."""
@@ -47,19 +47,19 @@ def list_port_addresses(service: Json, port: Json) -> list[str]:
     return own or list(filter(None, labels.get("swarm.publish.addresses", "").split(",")))
 
 
-def list_publications(specs: Iterable[Json]) -> set[Publication]:
+def list_publications(specs: Iterable[ServiceSpec]) -> set[Publication]:
     """Return the ports whose numbers these services choose."""
     return {
         _describe_port(spec, port, port["PublishedPort"])
         for spec in specs
-        for port in read(spec, "EndpointSpec.Ports") or ()
+        for port in ports_of(spec)
         if port.get("PublishedPort")
     }
 
 
-def list_ingress_ports(service: Json) -> list[Publication]:
+def list_ingress_ports(service: Service) -> list[Publication]:
     """Return the ports that a stored service opens on hosts without its tasks, also those that the cluster chose."""
-    declared, assigned = read(service, "Spec.EndpointSpec.Ports") or [], read(service, "Endpoint.Ports") or []
+    declared, assigned = ports_of(spec_of(service)), service.get("Endpoint", {}).get("Ports", [])
     found = []
     for index, port in enumerate(declared):
         number = port.get("PublishedPort") or (assigned[index].get("PublishedPort") if index < len(assigned) else 0)
@@ -68,9 +68,9 @@ def list_ingress_ports(service: Json) -> list[Publication]:
     return found
 
 
-def _describe_port(spec: Json, port: Json, number: int) -> Publication:
+def _describe_port(spec: ServiceSpec, port: PortConfig, number: int) -> Publication:
     on_nodes = tuple(filter(None, labels_of(spec).get("swarm.publish.nodes", "").split(",")))
-    with_tasks = tuple(read(spec, "TaskTemplate.Placement.Constraints") or ())
+    with_tasks = tuple(placement_of(spec).get("Constraints") or ())
     is_host_mode, subnets = port.get("PublishMode") == "host", tuple(list_port_addresses(spec, port))
     constraints, protocol = with_tasks if is_host_mode else on_nodes, port.get("Protocol") or "tcp"
     return Publication(number, protocol, is_host_mode, subnets, constraints)

@@ -7,7 +7,8 @@ import time
 from ..api.answers import Json
 from ..api.client import Client
 from ..rules.route_labels import group_by_route
-from .patch import labels_of
+from ..api.parts import labels_of
+from ..api.schema import Node, RouteList
 
 ROUTER_LABEL = "swarm.http.router"
 HOST_LABEL = "swarm.http.host"
@@ -26,17 +27,26 @@ def read_route_claims(labels: dict[str, str]) -> set[tuple[str, str]]:
     }
 
 
-def read_routes(client: Client) -> Json:
+def read_routes(client: Client) -> RouteList:
     """Return the cluster's Routes and Routers. An agent of an earlier release has none."""
-    return dict(client.find("/swarm-agent/v1/routes") or {"Routes": [], "Routers": []})
+    found: RouteList | None = client.find("/swarm-agent/v1/routes")
+    return found or {"Routes": [], "Routers": []}
 
 
-def read_routers(client: Client, nodes: list[Json]) -> list[Json]:
+def read_routers(client: Client, nodes: list[Node]) -> list[Json]:
     """Summarize the routers. A cluster without any costs no request."""
     if not any(labels_of(node).get(ROUTER_LABEL) == "true" for node in nodes):
         return []
-    keys = {"id": "NodeID", "hostname": "Hostname", "state": "State", "version": "Version", "error": "Error"}
-    return [{key: router[name] for key, name in keys.items()} for router in read_routes(client)["Routers"]]
+    return [
+        {
+            "id": it["NodeID"],
+            "hostname": it["Hostname"],
+            "state": it["State"],
+            "version": it["Version"],
+            "error": it["Error"],
+        }
+        for it in read_routes(client)["Routers"]
+    ]
 
 
 def describe_router_problem(router: Json) -> str:

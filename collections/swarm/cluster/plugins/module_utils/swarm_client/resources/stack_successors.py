@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from ..api.answers import Json
-from .patch import read
+from ..api.parts import container_of, ports_of, replicas_of
+from ..api.schema import ServiceSpec
 from .routes import read_route_claims
 
 PRUNE = "--prune (prune in Ansible)"
@@ -17,10 +17,10 @@ def is_system_path(path: str) -> bool:
     return f"{path}/".startswith(_OF_THE_SYSTEM)
 
 
-def _list_data_mounts(spec: Json) -> set[tuple[str, str]]:
+def _list_data_mounts(spec: ServiceSpec) -> set[tuple[str, str]]:
     """Return the source and target of each mount that may hold shared data. Sources with `.Service.` are private."""
     found = set()
-    for mount in read(spec, "TaskTemplate.ContainerSpec.Mounts") or []:
+    for mount in container_of(spec).get("Mounts") or []:
         source = mount.get("Source")
         if not source or mount.get("ReadOnly"):
             continue
@@ -30,8 +30,8 @@ def _list_data_mounts(spec: Json) -> set[tuple[str, str]]:
     return found
 
 
-def _list_exclusive_claims(spec: Json) -> set[tuple[Any, ...]]:
-    ports = [port for port in read(spec, "EndpointSpec.Ports") or [] if port.get("PublishedPort")]
+def _list_exclusive_claims(spec: ServiceSpec) -> set[tuple[Any, ...]]:
+    ports = [port for port in ports_of(spec) if port.get("PublishedPort")]
     return {
         *(("data", source) for source, _target in _list_data_mounts(spec)),
         *(("port", port["PublishedPort"], port.get("Protocol") or "tcp") for port in ports),
@@ -39,30 +39,30 @@ def _list_exclusive_claims(spec: Json) -> set[tuple[Any, ...]]:
     }
 
 
-def is_in_the_way(old: Json, new: Json) -> bool:
+def is_in_the_way(old: ServiceSpec, new: ServiceSpec) -> bool:
     """Return whether two specs write to the same data, publish the same port or ask for the same route."""
     return not _list_exclusive_claims(old).isdisjoint(_list_exclusive_claims(new))
 
 
-def shares_data(old: Json, new: Json) -> bool:
+def shares_data(old: ServiceSpec, new: ServiceSpec) -> bool:
     """Return whether two specs write to the same data."""
     return bool(list_common_data(old, new))
 
 
-def list_common_data(old: Json, new: Json) -> set[str]:
+def list_common_data(old: ServiceSpec, new: ServiceSpec) -> set[str]:
     """Return the volumes and host paths that both specs write to."""
     return dict(_list_data_mounts(old)).keys() & dict(_list_data_mounts(new)).keys()
 
 
-def find_inherited_data(old: Json, new: Json) -> str:
+def find_inherited_data(old: ServiceSpec, new: ServiceSpec) -> str:
     """Return a source that both specs write to at the same path, as after a rename; "" if none or `old` is stopped.
 
     A replicated job counts as stopped."""
-    is_stopped = read(old, "Mode.Replicated.Replicas") == 0 or "ReplicatedJob" in (old.get("Mode") or {})
+    is_stopped = replicas_of(old) == 0 or "ReplicatedJob" in (old.get("Mode") or {})
     return "" if is_stopped else find_shared_data(old, new)
 
 
-def find_shared_data(one: Json, other: Json) -> str:
+def find_shared_data(one: ServiceSpec, other: ServiceSpec) -> str:
     """Return a source that both specs write to at the same path, whether or not they run; "" if there is none."""
     return min((source for source, _target in _list_data_mounts(one) & _list_data_mounts(other)), default="")
 
@@ -75,7 +75,7 @@ def describe_second_writer(new: str, old: str, source: str) -> str:
     )
 
 
-def frees_claim(before: Json, after: Json, taker: Json) -> bool:
+def frees_claim(before: ServiceSpec, after: ServiceSpec, taker: ServiceSpec) -> bool:
     """Return whether a change of one service frees a port or a route that another one asks for."""
     return any(
         claim[0] != "data"

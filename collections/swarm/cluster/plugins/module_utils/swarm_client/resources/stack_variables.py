@@ -12,6 +12,7 @@ from ..api.answers import Json, parse_answer
 from ..api.client import Client
 from ..api.errors import ApiError, ClientError
 from ..api.levels import lacks_call
+from ..api.schema import Variable
 from ..rules import levels
 from ..rules.remedies import Action
 
@@ -43,7 +44,7 @@ class ListedVariable:
 Variables = Mapping[str, Stored]
 
 
-def _read_list(client: Client, path: str) -> list[Json]:
+def _read_list(client: Client, path: str) -> list[Variable]:
     return list(client.find(path) or ())  # agents before 0.7 keep none
 
 

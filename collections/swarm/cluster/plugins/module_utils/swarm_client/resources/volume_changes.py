@@ -5,11 +5,13 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass
 from functools import partial
+from typing import Any
 
-from ..api.answers import Json, parse_answer
+from ..api.answers import parse_answer
 from ..api.client import Client
 from ..api.errors import ApiError, ClientError
 from ..api.polling import FOREVER, PATIENCE, Tell, ignore, poll, read_patiently, retry_request
+from ..api.schema import Backups, VolumeInfo
 from ..rules.remedies import advise_verb
 from ..rules.words import format_age
 from . import volumes
@@ -114,7 +116,7 @@ def start_removal(client: Client, name: str, *, keep_data: bool) -> None:
     client.delete(make_volume_path(name), keep_data=1 if keep_data else None)
 
 
-def _read_volume(client: Client, name: str, action: str = "") -> Json:
+def _read_route(client: Client, name: str, action: str = "") -> Any:
     """Read a route of the volume during a wait. The answer is empty once the volume is gone."""
     path, remedy = (
         make_volume_path(name, action),
@@ -125,7 +127,7 @@ def _read_volume(client: Client, name: str, action: str = "") -> Json:
 
 def _poll_volume(client: Client, name: str, timeout: float) -> Iterator[tuple[float, Volume | None]]:
     for waited in poll(timeout, POLL):
-        found = _read_volume(client, name)
+        found: VolumeInfo = _read_route(client, name)
         yield waited, parse_answer(Volume, found) if found else None
 
 
@@ -189,7 +191,7 @@ def require_tasks(
     for waited in poll(timeout, POLL):
         outlooks: dict[str, str] = {}
         for name in names:
-            found = _read_volume(client, name, "backups")
+            found: Backups = _read_route(client, name, "backups")
             outlooks |= _read_outlooks(found) if "Waits" in found else _guess_outlooks(found, waited)
         if failed := _select_reasons(outlooks, FAILED):
             raise ClientError(f"{done}, but {'; '.join(failed)}")
@@ -214,18 +216,18 @@ def await_tasks(client: Client, names: Collection[str], timeout: float) -> tuple
             if volume["State"] in volumes.PASSING and not volume.get("Problem"):
                 outlooks[volumes.describe_volume_state(volume)] = STARTING
             else:
-                outlooks |= _read_outlooks(_read_volume(client, volume["Name"], "backups"))
+                outlooks |= _read_outlooks(_read_route(client, volume["Name"], "backups"))
         if STARTING not in outlooks.values():
             break
     return _select_reasons(outlooks, FAILED, STARTING), _select_reasons(outlooks, BLOCKED)
 
 
-def _read_outlooks(backups: Json) -> dict[str, str]:
+def _read_outlooks(backups: Backups) -> dict[str, str]:
     """Map each reason why a task does not run to its outlook."""
     return {wait["Reason"]: wait["Outlook"] for wait in backups.get("Waits", ())}
 
 
-def _guess_outlooks(backups: Json, waited: float) -> dict[str, str]:
+def _guess_outlooks(backups: Backups, waited: float) -> dict[str, str]:
     """Estimate the outlooks for a manager before 0.7, which reports only whether the tasks have their containers."""
     if not (unstarted := backups.get("Unstarted")):
         return {}

@@ -5,6 +5,7 @@ from __future__ import annotations
 from ..api.answers import Json
 from ..api.client import Client
 from ..api.errors import ClientError
+from ..api.schema import BackupHealth, Backups, DataWarning, LevelReport, VolumeInfo
 from ..rules import levels
 from ..rules.remedies import Action
 
@@ -25,8 +26,8 @@ def make_volume_path(name: str, action: str = "") -> str:
 
 def read_feature_level(client: Client) -> int:
     """Return the cluster's feature level; 0 if its agents know of none."""
-    found = client.find("/swarm-agent/v1/level")
-    return int(found["Cluster"]) if found else 0
+    found: LevelReport | None = client.find("/swarm-agent/v1/level")
+    return found["Cluster"] if found else 0
 
 
 def require_release(client: Client, level: int, subject: str, alternative: str = "") -> None:
@@ -36,35 +37,37 @@ def require_release(client: Client, level: int, subject: str, alternative: str =
         raise ClientError(f"{subject} needs release {levels.RELEASES[level]} on all hosts", remedy=remedy)
 
 
-def list_managed_volumes(client: Client) -> list[Json]:
+def list_managed_volumes(client: Client) -> list[VolumeInfo]:
     """Return all managed volumes, as the API returns them."""
     return list(client.find(PATH) or ())  # an agent of an earlier release has no volumes
 
 
-def read_backups(client: Client, name: str, **query: object) -> Json:
+def read_backups(client: Client, name: str, **query: object) -> Backups:
     """Return a volume's backups with their repository, health and running job, as the API has them."""
-    return dict(client.get(make_volume_path(name, "backups"), **query))
+    backups: Backups = client.get(make_volume_path(name, "backups"), **query)
+    return backups
 
 
-def list_owned_volumes(client: Client, node_id: str) -> list[Json]:
+def list_owned_volumes(client: Client, node_id: str) -> list[VolumeInfo]:
     """Return the volumes whose data is on this node."""
     return [volume for volume in list_managed_volumes(client) if volume["NodeID"] == node_id]
 
 
 def list_drain_warnings(client: Client, node_id: str) -> list[str]:
     """Return one warning for each volume that is not managed and that a drain of the node would leave behind."""
-    return [entry["Text"] for entry in client.find("/swarm-agent/v1/volume-warnings", node=node_id) or ()]
+    warnings: list[DataWarning] = client.find("/swarm-agent/v1/volume-warnings", node=node_id) or []
+    return [it["Text"] for it in warnings]
 
 
-def is_leaving(volume: Json) -> bool:
+def is_leaving(volume: VolumeInfo) -> bool:
     """Return whether a volume of a drained node moves, or is about to. One that no service uses stays."""
     return bool(volume.get("Move") or (volume["Services"] and not volume.get("Problem")))
 
 
-def summarize_volume(client: Client, volume: Json) -> Json:
+def summarize_volume(client: Client, volume: VolumeInfo) -> Json:
     """Return a volume in the format that modules return."""
-    backups = client.find(make_volume_path(volume["Name"], "backups"))  # it may have been removed meanwhile
-    health: Json = backups["Health"] if backups else {"State": "none"}
+    backups: Backups | None = client.find(make_volume_path(volume["Name"], "backups"))  # it may be gone by now
+    health: BackupHealth = backups["Health"] if backups else {"State": "none"}
     move, last = volume.get("Move"), health.get("Last") or {}
     proof, offsite = volume.get("Proof") or {}, volume.get("Offsite") or {}
     return {
@@ -104,7 +107,7 @@ def summarize_volume(client: Client, volume: Json) -> Json:
     }
 
 
-def describe_volume_state(volume: Json) -> str:
+def describe_volume_state(volume: VolumeInfo) -> str:
     """Return a volume's state for messages, with the progress of its move or its problem."""
     if move := volume.get("Move"):
         progress = f"{move['Phase']}, {move['Copied'] >> 20} of {move['Size'] >> 20} MiB"

@@ -4,8 +4,11 @@ from __future__ import annotations
 
 import enum
 from dataclasses import dataclass, field
+from typing import cast
 
 from ..api.answers import Json
+from ..api.objects import Blob
+from ..api.schema import NetworkCreateRequest, NetworkResource, Service, ServiceSpec
 from ..resources.blobs import Wanted
 from ..rules.findings import Finding, Kind, Severity
 from ..rules.words import join_names
@@ -38,7 +41,7 @@ class CreateNetwork:
     """`settings` are those of `request` that the file gives, under the names of swarm_network's options."""
 
     name: str
-    request: Json
+    request: NetworkCreateRequest
     settings: Json
     place: str
 
@@ -51,7 +54,7 @@ class CreateBlob:
     name: str
     wanted: Wanted = field(repr=False)
     place: str
-    replaces: Json | None = field(default=None, repr=False)
+    replaces: Blob | None = field(default=None, repr=False)
 
 
 @dataclass(frozen=True)
@@ -60,8 +63,8 @@ class RelabelBlob:
 
     kind: str
     name: str
-    found: Json
-    labels: Json
+    found: Blob
+    labels: dict[str, str]
 
 
 @dataclass(frozen=True)
@@ -92,8 +95,8 @@ class DeclareService:
 
     short: str
     name: str
-    spec: Json = field(repr=False)
-    current: Json | None = field(repr=False)
+    spec: ServiceSpec = field(repr=False)
+    current: Service | None = field(repr=False)
     before: Json = field(repr=False)
     after: Json = field(repr=False)
     repeat: Repeat | None = None
@@ -118,9 +121,14 @@ class Remove:
 
     kind: str
     name: str
-    found: Json = field(repr=False)
+    found: Service | Blob | NetworkResource = field(repr=False)
     successors: tuple[str, ...] = ()
     leaves_data: bool = False  # a successor writes to the same data
+
+    @property
+    def service(self) -> Service:
+        """Return `found`, if the kind is "service"."""
+        return cast(Service, self.found)
 
 
 # ansible-test checks the syntax for older Pythons than hosts may have.
@@ -168,9 +176,9 @@ class Plan:
         return {change.short: change for change in self.changes if isinstance(change, DeclareService)}
 
     @property
-    def removed_services(self) -> dict[str, Json]:
+    def removed_services(self) -> dict[str, ServiceSpec]:
         """Return the specs of the services that go, by their names in the cluster."""
-        return {it.name: it.found["Spec"] for it in self.changes if isinstance(it, Remove) and it.kind == "service"}
+        return {it.name: it.service["Spec"] for it in self.changes if isinstance(it, Remove) and it.kind == "service"}
 
 
 def describe_migrations(jobs: list[str], services: list[str]) -> str:

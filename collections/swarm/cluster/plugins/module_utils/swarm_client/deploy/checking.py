@@ -12,6 +12,7 @@ from ..api.client import Client
 from ..api.errors import ApiError
 from ..api.failover import write_once
 from ..api.levels import lacks_call
+from ..api.schema import PreviewRequest, Proposal, Rejection, SecretSpec
 from ..resources.routes import read_routes
 from ..resources.stack import NAMESPACE
 from ..rules import levels
@@ -24,7 +25,7 @@ from .plan.objects import find_missing_externals
 from .state import State
 
 
-def ask_cluster(client: Client, plan: Plan, at: Locate, preview: Json | None = None) -> list[Finding]:
+def ask_cluster(client: Client, plan: Plan, at: Locate, preview: PreviewRequest | None = None) -> list[Finding]:
     """Return what the cluster or its engines would reject or warn of. Older agents return nothing.
 
     The real change gives the same warnings, so a frontend shows each once. `preview` is the request that
@@ -34,7 +35,7 @@ def ask_cluster(client: Client, plan: Plan, at: Locate, preview: Json | None = N
     if preview:
         request["Preview"] = preview
     try:
-        found = write_once(lambda: client.post("/swarm-agent/v1/validate", request, warnings="1")) if asked else []
+        found = _validate(client, request, warnings="1") if asked else []
     except ApiError as error:
         if not lacks_call(client, error, levels.VALIDATION, on_any_host=True):
             raise
@@ -56,6 +57,10 @@ def ask_cluster(client: Client, plan: Plan, at: Locate, preview: Json | None = N
     return [*warnings, *objects, *(it for it in services if not objects or it.kind is ACCESS)]
 
 
+def _validate(client: Client, request: Json, **query: str) -> list[Rejection]:
+    return list(write_once(lambda: client.post("/swarm-agent/v1/validate", request, **query)))
+
+
 def advise_one_grant(client: Client, findings: list[Finding]) -> list[str]:
     """Return the lines with one command that grants all that these findings name; none if they name no grant."""
     entries = dict.fromkeys(it.subject for it in findings if it.kind is ACCESS and it.subject)
@@ -73,8 +78,8 @@ def find_contested_names(client: Client, stack: str, plan: Plan) -> frozenset[tu
     """Return the kind and name of each new secret and config that has the stack's prefix, but that its access key may
     not create. The name blog_api_key_v1 fits the stacks blog and blog_api, and a key sees only one of them."""
     new = [it for it in plan.changes if isinstance(it, CreateBlob | Revive) and it.name.startswith(f"{stack}_")]
-    probes = [{it.kind.capitalize(): {"Name": it.name, "Labels": {NAMESPACE: stack}, "Data": "IA=="}} for it in new]
-    rejections = write_once(lambda: client.post("/swarm-agent/v1/validate", {"Changes": probes})) if new else []
+    probes = [_propose_blob(it.kind, it.name, {NAMESPACE: stack}, b" ") for it in new]
+    rejections = _validate(client, {"Changes": probes}) if new else []
     contested = [new[it["Change"]] for it in rejections if read_rejection(it)[0] is ACCESS]
     return frozenset((it.kind, it.name) for it in contested)
 
@@ -99,18 +104,23 @@ def read_route_warnings(client: Client, plan: Plan, unchanged: set[str]) -> list
     return [f"{url}: {text}" for text, url in urls.items()]
 
 
-def _make_proposal(change: Change) -> Json | None:
+def _propose_blob(kind: str, name: str, labels: dict[str, str] | None, data: bytes) -> Proposal:
+    spec = SecretSpec(Name=name, Labels=labels or {}, Data=base64.b64encode(data).decode())
+    return {"Secret": spec} if kind == "secret" else {"Config": spec}
+
+
+def _make_proposal(change: Change) -> Proposal | None:
     match change:
         case CreateNetwork():
             return {"Network": change.request}
         case CreateBlob(replaces=None):
             # The cluster reads certificates and keys in secrets. The Compose reader has checked pages in configs.
-            data = base64.b64encode(change.wanted.data if change.kind == "secret" else b"-").decode()
-            return {change.kind.capitalize(): {"Name": change.name, "Labels": change.wanted.labels, "Data": data}}
+            data = change.wanted.data if change.kind == "secret" else b"-"
+            return _propose_blob(change.kind, change.name, change.wanted.labels, data)
         case Revive():
             return {"Revive": {"Kind": change.kind, "ID": change.id, "Name": change.name}}
         case DeclareService():
             return {"Service": change.spec}
         case Remove("service"):
-            return {"RemoveService": change.found["ID"]}
+            return {"RemoveService": change.service["ID"]}
     return None

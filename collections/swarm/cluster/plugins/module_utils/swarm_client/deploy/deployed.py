@@ -2,22 +2,22 @@
 
 from __future__ import annotations
 
-import copy
 from collections.abc import Iterable
 from dataclasses import replace
 
-from ..api.answers import Json
+from ..api.objects import list_blobs, list_networks, list_tasks
+from ..api.parts import labels_of
 from ..api.reading import Access
-from ..resources import blobs, history, networks, patch
-from ..resources.patch import labels_of
-from ..resources.service import force
+from ..api.schema import Service, ServiceSpec
+from ..resources import history
 from ..resources.stack import KINDS
 from . import progress
 from .changes import DEPENDENCY, DeclareService, Plan, Remove
 from .data import folder_reading
 from .desired import RUN_OF, RUN_STACK, STARTED
 from .graphs import sort_needs
-from .plan.objects import is_backup_password
+from .plan.objects import is_backup_password, list_removals
+from .plan.services import force_new_tasks
 from .reading import add_departed_services, read_stack
 from .state import State, make_stack_filter
 
@@ -29,9 +29,9 @@ def read_deployed(access: Access, stack: str) -> State:
     state = read_stack(access, stack)
     state = replace(
         state,
-        tasks=access.ask("/tasks", filters=make_stack_filter(stack)),
-        networks={it["Name"]: it for it in access.ask("/networks", filters={"scope": {"swarm": True}})},
-        blobs={kind: {it["Spec"]["Name"]: it for it in access.ask(f"/{kind}s")} for kind in KINDS},
+        tasks=list_tasks(access, filters=make_stack_filter(stack)),
+        networks={it["Name"]: it for it in list_networks(access, filters={"scope": {"swarm": True}})},
+        blobs={kind: {it["Spec"]["Name"]: it for it in list_blobs(access, kind)} for kind in KINDS},
         history=history.read_history(access.client, stack, state.level),
     )
     return add_departed_services(
@@ -39,13 +39,13 @@ def read_deployed(access: Access, stack: str) -> State:
     )
 
 
-def parse_dependencies(spec: Json) -> dict[str, str]:
+def parse_dependencies(spec: ServiceSpec) -> dict[str, str]:
     """Return the condition for each dependency in a spec's label."""
     parts = (part.partition(":") for part in spec["Labels"].get(DEPENDS_ON, "").split(",") if part.strip())
     return {name.strip(): word.strip() or STARTED for name, _colon, word in parts}
 
 
-def drop_job_dependencies(spec: Json, jobs: set[str]) -> Json:
+def drop_job_dependencies(spec: ServiceSpec, jobs: set[str]) -> ServiceSpec:
     """Return the spec without its dependencies on these services. The next deployment adds them again."""
     if jobs.isdisjoint(needs := parse_dependencies(spec)):
         return spec
@@ -54,12 +54,14 @@ def drop_job_dependencies(spec: Json, jobs: set[str]) -> Json:
     return {**spec, "Labels": labels | ({DEPENDS_ON: text} if text else {})}
 
 
-def collect_specs(state: State) -> dict[str, Json]:
+def collect_specs(state: State) -> dict[str, ServiceSpec]:
     """Return the stack's specs, by the services' names in the file."""
     return {state.to_short_name(name): service["Spec"] for name, service in sorted(state.services.items())}
 
 
-def order_dependencies(specs: dict[str, Json], between: dict[str, Json] | None = None) -> dict[str, dict[str, str]]:
+def order_dependencies(
+    specs: dict[str, ServiceSpec], between: dict[str, ServiceSpec] | None = None
+) -> dict[str, dict[str, str]]:
     """Return the dependencies among these services, in start order.
 
     A dependency also counts through the services in `between`, such as one on a database through a migration."""
@@ -67,7 +69,9 @@ def order_dependencies(specs: dict[str, Json], between: dict[str, Json] | None =
     return sort_needs(needs)
 
 
-def _find_dependencies(spec: Json, among: dict[str, Json], between: dict[str, Json]) -> dict[str, str]:
+def _find_dependencies(
+    spec: ServiceSpec, among: dict[str, ServiceSpec], between: dict[str, ServiceSpec]
+) -> dict[str, str]:
     needs: dict[str, str] = {}
     due, unseen = [spec], dict(between)
     while due:
@@ -79,7 +83,7 @@ def _find_dependencies(spec: Json, among: dict[str, Json], between: dict[str, Js
     return needs
 
 
-def is_one_shot(service: Json, state: State) -> bool:
+def is_one_shot(service: Service, state: State) -> bool:
     """Return whether the service is meant to run once, or has done so."""
     present = state.services.get(service["Spec"]["Name"])
     states = {task["Status"]["State"] for task in state.list_tasks(present)} if present else set()
@@ -103,12 +107,12 @@ def plan_restart(state: State, names: Iterable[str]) -> Plan:
         # A newer version's failed migration must not hold back the version that runs.
         templates = [task["Spec"] for task in state.list_tasks(service) if task["Status"]["State"] == "running"]
         ignored = failed if service["Spec"]["TaskTemplate"] in templates else set()
-        force(change := patch.Plan(drop_job_dependencies(copy.deepcopy(service["Spec"]), ignored)))
-        plan.changes.append(DeclareService(short, state.to_full_name(short), change.wanted, service, {}, {}))
+        spec = force_new_tasks(drop_job_dependencies(service["Spec"], ignored))
+        plan.changes.append(DeclareService(short, state.to_full_name(short), spec, service, {}, {}))
     return plan
 
 
-def plan_down(state: State, named: list[Json]) -> Plan:
+def plan_down(state: State, named: list[Service]) -> Plan:
     """Plan the removal of these services and their runs, dependents first. Without any, remove the whole stack."""
     chosen = {it["Spec"]["Name"]: it for it in named} or state.services
     runs = [it for it in state.all_services if labels_of(it).get(RUN_STACK) == state.stack]
@@ -126,22 +130,17 @@ def plan_down(state: State, named: list[Json]) -> Plan:
         for other in (it for it in parse_dependencies(spec) if it in gone and short not in gone):
             fact = f"{short} depends on {other}, so its new tasks may wait until {other} is back"
             plan.warn(DEPENDENCY, short, fact)
-    for kind, items in () if named else (*state.blobs.items(), ("network", state.networks)):
-        for name, item in ((name, item) for name, item in items.items() if state.is_own(item)):
-            if (
-                users := networks.users_of(item["Id"], others)
-                if kind == "network"
-                else blobs.users_of(kind, item, others)
-            ):
-                plan.notes.append(f"The {kind} {name} stays for {', '.join(users)}.")
-            elif kind == "secret" and _opens_backups(name, state):
-                plan.notes.append(f"The secret {name} stays, because it is needed to decrypt backups.")
-            else:
-                plan.changes.append(Remove(kind, name, item))
+    for removal, users in () if named else list_removals(state, others):
+        if users:
+            plan.notes.append(f"The {removal.kind} {removal.name} stays for {', '.join(users)}.")
+        elif removal.kind == "secret" and _opens_backups(removal.name, state):
+            plan.notes.append(f"The secret {removal.name} stays, because it is needed to decrypt backups.")
+        else:
+            plan.changes.append(removal)
     return plan
 
 
 def _opens_backups(secret: str, state: State) -> bool:
-    services = [*state.services.values(), *state.departed.values()]
-    is_keys = any(labels_of(it).get("swarm.backup.keys") == secret for it in services)
-    return is_keys or secret in state.backup_passwords or is_backup_password(secret, services)
+    specs = [it["Spec"] for it in (state.services | state.departed).values()]
+    is_keys = any(labels_of(it).get("swarm.backup.keys") == secret for it in specs)
+    return is_keys or secret in state.backup_passwords or is_backup_password(secret, specs)

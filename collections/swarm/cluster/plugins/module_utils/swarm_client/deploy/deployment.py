@@ -7,8 +7,11 @@ from typing import Protocol
 
 from ..api.answers import Json
 from ..api.client import Client
+from ..api.objects import list_services
 from ..api.polling import Tell, ignore
 from ..api.reading import Access
+from ..api.schema import DeploymentBackup, Service
+from ..resources.previews import Preview
 from ..resources.service import Services
 from ..rules.findings import Consent, Finding
 from .changes import Change, Plan
@@ -45,10 +48,10 @@ class Outcome:
     statuses: dict[str, Status] = field(default_factory=dict)
     addresses: list[Json] = field(default_factory=list)
     urls: list[Json] = field(default_factory=list)
-    backups: list[Json] = field(default_factory=list)  # as in the history
+    backups: list[DeploymentBackup] = field(default_factory=list)
     is_first: bool = False  # the history has no earlier success
     allowed: list[Finding] = field(default_factory=list)  # also those of earlier plans
-    preview: Json = field(default_factory=dict)  # as the API has it
+    preview: Preview | None = None
 
     @property
     def findings(self) -> list[Finding]:
@@ -74,6 +77,6 @@ class Deployment:
         self.images = BuiltImages(self.client, self.desired, self.options)
         self.takeover = Takeover(self.client, self.images)
 
-    def list_own_services(self) -> list[Json]:
+    def list_own_services(self) -> list[Service]:
         """Return the stack's services as they are now. Raises ClientError."""
-        return list(self.client.get("/services", filters=make_stack_filter(self.desired.name)))
+        return list_services(self.client, filters=make_stack_filter(self.desired.name))

@@ -2,16 +2,15 @@
 
 from __future__ import annotations
 
-from ..api.answers import Json
 from ..api.client import Client
+from ..api.schema import KeptService
 from ..resources.history import read_deployed_services
 from ..resources.origins import Entry
-from ..resources.patch import read, write
-from .scaling import REPLICAS, read_replicas
+from .scaling import read_replicas, set_replicas
 from .state import State
 
 
-def as_deployed(client: Client, state: State, entry: Entry) -> dict[str, Json]:
+def as_deployed(client: Client, state: State, entry: Entry) -> dict[str, KeptService]:
     """The entry's services by name. Raises ClientError.
 
     A deployment of some services records the others as `stop` or `scale` has left them. These get the replicas of their
@@ -28,9 +27,9 @@ def as_deployed(client: Client, state: State, entry: Entry) -> dict[str, Json]:
         before = earlier.pop()
         recorded = read_deployed_services(client, before)
         for name in due:
-            if (count := read_replicas(read(recorded.get(name), "Spec"))) is not None:
-                write(services[name]["Spec"], REPLICAS, count)
+            if (count := read_replicas(recorded.get(name, {}).get("Spec"))) is not None:
+                set_replicas(services[name]["Spec"], count)
         due = left_out(before, due)
     for name in (it for it in due if read_replicas(services[it]["Spec"]) == 0):
-        write(services[name]["Spec"], REPLICAS, read_replicas(state.find_spec(state.to_short_name(name))) or 0)
+        set_replicas(services[name]["Spec"], read_replicas(state.find_spec(state.to_short_name(name))) or 0)
     return services

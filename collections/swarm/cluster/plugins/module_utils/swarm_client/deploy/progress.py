@@ -5,12 +5,10 @@ from __future__ import annotations
 from collections import Counter
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
-from typing import Any
 
-from ..api.answers import Json
+from ..api.parts import answer_check_of, container_of, labels_of, ports_of, restart_policy_of, spec_of, update_state_of
+from ..api.schema import AnswerCheck, Node, Service, Task, TaskSpec
 from ..resources import rollout
-from ..resources.patch import labels_of, read
-from ..resources.rollout import current_run
 from ..resources.routes import HOST_LABEL
 from ..resources.service_values import mode_of
 from ..rules import job_labels, reasons
@@ -49,90 +47,99 @@ class Status:
     answers_badly: bool = False
 
 
-def is_finite(service: Json) -> bool:
+def is_finite(service: Service) -> bool:
     """Return whether the service's tasks may end without being replaced."""
-    condition = read(service, "Spec.TaskTemplate.RestartPolicy.Condition") or "any"
-    attempts = read(service, "Spec.TaskTemplate.RestartPolicy.MaxAttempts")
+    policy = restart_policy_of(service["Spec"])
+    condition, attempts = policy.get("Condition") or "any", policy.get("MaxAttempts")
     return bool(mode_of(service["Spec"]).endswith("-job") or condition != "any" or attempts)
 
 
-def is_server(service: Json) -> bool:
+def is_server(service: Service) -> bool:
     """Return whether clients expect the service to answer."""
-    is_public = read(service, "Spec.EndpointSpec.Ports") or HOST_LABEL in labels_of(service)
+    is_public = ports_of(service["Spec"]) or HOST_LABEL in labels_of(service)
     return bool(is_public) and not mode_of(service["Spec"]).endswith("-job")
 
 
-def _has_health_check(service: Json) -> bool:
-    return bool((read(service, "Spec.TaskTemplate.ContainerSpec.Healthcheck.Test") or ["NONE"])[0] != "NONE")
+def _has_health_check(service: Service) -> bool:
+    check = container_of(spec_of(service)).get("Healthcheck") or {}
+    return (check.get("Test") or ["NONE"])[0] != "NONE"
 
 
-def choose_monitor(service: Json) -> int:
+def choose_monitor(service: Service) -> int:
     """Return the monitor period, in nanoseconds, for a service whose file gives none."""
     return rollout.MONITOR if _has_health_check(service) else LONG_MONITOR
 
 
-def read_watch_seconds(service: Json) -> float:
+def read_watch_seconds(service: Service) -> float:
     """Return how long a new task of the service must last."""
     return float(rollout.monitor(service["Spec"]) / SECOND)
 
 
-def read_grace_seconds(template: Json, default: float = 0.0) -> float:
+def read_grace_seconds(template: TaskSpec, default: float = 0.0) -> float:
     """Return how long a task with this spec may take to stop."""
-    grace = read(template, "ContainerSpec.StopGracePeriod")
+    grace = (template.get("ContainerSpec") or {}).get("StopGracePeriod")
     return default if grace is None else float(grace / SECOND)
 
 
-def runs_once(service: Json) -> bool:
+def runs_once(service: Service) -> bool:
     """Return whether exit code 0 means that its work is done, and not that a server has stopped."""
-    is_final = read(service, "Spec.TaskTemplate.RestartPolicy.Condition") == "none"
+    is_final = restart_policy_of(service["Spec"]).get("Condition") == "none"
     return mode_of(service["Spec"]).endswith("-job") or (
         is_final and not is_server(service) and not _has_health_check(service)
     )
 
 
-def may_set_up_data(service: Json) -> bool:
+def may_set_up_data(service: Service) -> bool:
     """Return whether a new service may count as ready while it still creates its data, as a database does."""
-    mounts = read(service, "Spec.TaskTemplate.ContainerSpec.Mounts") or ()
+    mounts = container_of(service["Spec"]).get("Mounts") or ()
     has_data = any(mount.get("Type") != "tmpfs" and not mount.get("ReadOnly") for mount in mounts)
     return has_data and not _has_health_check(service) and not runs_once(service)
 
 
-def is_early(task: Json) -> bool:
+def is_early(task: Task) -> bool:
     """Return whether a task's container runs and waits for its health check."""
     is_starting = (task["Status"]["State"], task["DesiredState"]) == ("starting", "running")
-    return is_starting and bool(read(task, "Status.ContainerStatus.PID"))
+    return is_starting and bool(task["Status"].get("ContainerStatus", {}).get("PID"))
 
 
-def is_setting_up(task: Json) -> bool:
+def is_setting_up(task: Task) -> bool:
     """Return whether a task's database initialises its empty data."""
     return bool(task["DesiredState"] == "running" and reasons.read_wait(task) == reasons.FOR_SETUP)
 
 
-def awaits_turn(task: Json) -> bool:
+def awaits_turn(task: Task) -> bool:
     """Return whether a new task may be waiting for the end of an old one, or for its room."""
-    return bool(task["DesiredState"] == "ready" or task["Status"]["State"] == "pending")
+    return task["DesiredState"] == "ready" or task["Status"]["State"] == "pending"
 
 
-def is_stopping(task: Json) -> bool:
+def is_stopping(task: Task) -> bool:
     """Return whether a task still runs, although it was asked to stop."""
     return task["Status"]["State"] == "running" and task["DesiredState"] in ("shutdown", "remove")
 
 
-def is_refuted(service: Json) -> bool:
+def is_refuted(service: Service) -> bool:
     """Return whether the service's answers were bad, even if those of its old version were too."""
-    return bool(read(service, "AnswerCheck.State") == "failed" or read(service, "AnswerCheck.Excused"))
+    check = answer_check_of(service)
+    return check.get("State") == "failed" or check.get("Excused", False)
 
 
-def is_rolled_back(service: Json) -> bool:
+def is_rolled_back(service: Service) -> bool:
     """Return whether the service has its previous spec again."""
-    return str(read(service, "UpdateStatus.State")).startswith("rollback")
+    return update_state_of(service).startswith("rollback")
 
 
-def list_ended_slots(service: Json, tasks: list[Json]) -> list[str]:
+def list_current_run(service: Service, tasks: list[Task]) -> list[Task]:
+    """Return the tasks of a job's current run. For other services, that is all tasks."""
+    return rollout.current_run(service, tasks)  # type: ignore[arg-type,return-value]  # it predates the types
+
+
+def list_ended_slots(service: Service, tasks: list[Task]) -> list[str]:
     """Return the last state in each slot of a finite service whose tasks have all ended."""
     slots: dict[object, list[str]] = {}
     is_global = mode_of(service["Spec"]).startswith("global")
-    for task in sorted(current_run(service, tasks), key=lambda task: (task.get("CreatedAt"), task["Version"]["Index"])):
+    for task in sorted(
+        list_current_run(service, tasks), key=lambda task: (task.get("CreatedAt"), task["Version"]["Index"])
+    ):
         if task["DesiredState"] != "remove":
             state = task["Status"]["State"]  # on a lost host, it stays "running"
             state = "shutdown" if task["DesiredState"] == "shutdown" and state not in ENDED else state
@@ -143,10 +150,10 @@ def list_ended_slots(service: Json, tasks: list[Json]) -> list[str]:
     return ended if is_finite(service) and counts else []
 
 
-def judge_outcome(service: Json, tasks: list[Json]) -> str:
+def judge_outcome(service: Service, tasks: list[Task]) -> str:
     """Return READY or FAILED if all tasks of a finite service have ended, and "" otherwise."""
     ended = list_ended_slots(service, tasks)
-    if not ended or any(task["Status"]["State"] not in ENDED for task in current_run(service, tasks)):
+    if not ended or any(task["Status"]["State"] not in ENDED for task in list_current_run(service, tasks)):
         return ""
     return READY if set(ended) == {"complete"} else FAILED
 
@@ -161,7 +168,7 @@ class Watch:
     earlier: frozenset[str]
     settled: frozenset[str] = frozenset()
     proven: frozenset[str] | None = None
-    earlier_check: Json | None = None
+    earlier_check: AnswerCheck | None = None
     is_strict: bool = False  # the failures of the old version excuse nothing
     must_end: bool = False  # a smoke test has not passed while it runs
     was_running: bool = False  # this run has replaced a running task
@@ -169,24 +176,24 @@ class Watch:
     longest_life: float = 0.0  # the most seconds for which a task was seen running before it failed
     _obstacle: str = ""
     _running_since: dict[str, float] = field(default_factory=dict)
-    _ended: dict[str, Any] = field(default_factory=dict)
+    _ended: dict[str, object] = field(default_factory=dict)
     _stability: rollout.Stability = field(default_factory=rollout.Stability)
 
-    def compute_status(self, service: Json, tasks: list[Json], nodes: list[Json], now: float) -> Status:
+    def compute_status(self, service: Service, tasks: list[Task], nodes: list[Node], now: float) -> Status:
         """Return the status. `tasks` are those with the service's newest spec."""
         if CRON_LABEL in labels_of(service):
             return Status(READY, "on demand" if labels_of(service)[CRON_LABEL] == job_labels.ON_DEMAND else "scheduled")
         self._measure_lives(tasks, now)
         return self._add_check(self._judge_tasks(service, tasks, nodes, now), service)
 
-    def _measure_lives(self, tasks: list[Json], now: float) -> None:
+    def _measure_lives(self, tasks: list[Task], now: float) -> None:
         for task in tasks:
             if task["Status"]["State"] == "running":
                 self._running_since.setdefault(task["ID"], now)
             elif task["Status"]["State"] == "failed":
                 self.longest_life = max(self.longest_life, now - self._running_since.pop(task["ID"], now))
 
-    def _add_check(self, status: Status, service: Json) -> Status:
+    def _add_check(self, status: Status, service: Service) -> Status:
         """Combine the state of the tasks with the cluster's check of their answers."""
         check, is_up = service.get("AnswerCheck"), status.state in (UP, READY)
         if not check or not status.desired:
@@ -202,7 +209,7 @@ class Watch:
             return status
         if check.get("Excused") and not self.is_strict:
             return replace(status, text=text, evidence=evidence)
-        if check["State"] == "failed" and is_up and (check.get("Rechecks") or not read(service, "UpdateStatus.State")):
+        if check["State"] == "failed" and is_up and (check.get("Rechecks") or not update_state_of(service)):
             text = f"it runs, but does not work: {evidence}"
             return replace(status, state=UP, text=text, evidence=evidence, answers_badly=True)
         if check == self.earlier_check:
@@ -210,15 +217,15 @@ class Watch:
         state = FAILED if is_refuted(service) and is_up and self.changed else status.state
         return replace(status, state=state, text=text, evidence=evidence)
 
-    def _judge_tasks(self, service: Json, tasks: list[Json], nodes: list[Json], now: float) -> Status:
-        if not self.changed and read(service, "UpdateStatus.State") == "rollback_completed":
+    def _judge_tasks(self, service: Service, tasks: list[Task], nodes: list[Node], now: float) -> Status:
+        if not self.changed and update_state_of(service) == "rollback_completed":
             service = {**service, "UpdateStatus": {}}  # the file describes what the rollback restored
         verdict, ended = rollout.evaluate(service, tasks, nodes), judge_outcome(service, tasks)
         is_job = mode_of(service["Spec"]).endswith("-job")
         state, text = (
             self._judge_job(verdict, ended, now) if is_job else self._judge_service(service, tasks, verdict, ended, now)
         )
-        reason = _describe_wait(service, current_run(service, tasks), self.earlier) if state == WORKING else ""
+        reason = _describe_wait(service, list_current_run(service, tasks), self.earlier) if state == WORKING else ""
         started = state == WORKING and not is_rolled_back(service) and any(map(is_early, tasks))
         done = verdict.desired if state == ended == READY else verdict.running
         return Status(state, f"{text}: {reason}" if reason else text, done, verdict.desired, started)
@@ -231,9 +238,9 @@ class Watch:
         return WORKING, f"{verdict.running}/{verdict.desired} completed"
 
     def _judge_service(
-        self, service: Json, tasks: list[Json], verdict: rollout.Verdict, ended: str, now: float
+        self, service: Service, tasks: list[Task], verdict: rollout.Verdict, ended: str, now: float
     ) -> tuple[str, str]:
-        update = read(service, "UpdateStatus.State") or ""
+        update = update_state_of(service)
         counts = f"{verdict.running}/{verdict.desired} running"
         lasted = self._stability.measure((verdict.kind, verdict.marker, ended), now)
         if ended == READY and not is_rolled_back(service) and not is_server(service):
@@ -276,7 +283,7 @@ class Watch:
             return READY, counts
         return UP, f"{counts}; watching for {hold:g} s"
 
-    def _choose_hold(self, service: Json, tasks: list[Json], verdict: rollout.Verdict) -> float:
+    def _choose_hold(self, service: Service, tasks: list[Task], verdict: rollout.Verdict) -> float:
         """Return for how many seconds the running tasks must stay the same."""
         if not verdict.running:
             return HOLD if self.changed else 0.0
@@ -285,7 +292,7 @@ class Watch:
         is_new = self.changed if self.proven is None else not self.proven.issuperset(verdict.marker)
         return read_watch_seconds(service) if is_new else 0.0
 
-    def _describe_crash_loop(self, tasks: list[Json]) -> str:
+    def _describe_crash_loop(self, tasks: list[Task]) -> str:
         ended = [task for task in tasks if task["Status"]["State"] in ("failed", "rejected", "complete")]
         self._ended.update({task["ID"]: task.get("Slot") or task.get("NodeID") for task in ended})
         slots = Counter(slot for task, slot in self._ended.items() if task not in self.earlier)
@@ -296,26 +303,26 @@ class Watch:
         return f"its task failed {ATTEMPTS} times"
 
 
-def collect_ended_ids(tasks: list[Json]) -> frozenset[str]:
+def collect_ended_ids(tasks: list[Task]) -> frozenset[str]:
     """Return the ids of the tasks that have ended."""
     return frozenset(task["ID"] for task in tasks if task["Status"]["State"] in ENDED)
 
 
-def has_exited(tasks: list[Json]) -> bool:
+def has_exited(tasks: list[Task]) -> bool:
     """Return whether one of the tasks has ended by itself."""
     return any(task["Status"]["State"] in ("failed", "complete") for task in tasks)
 
 
-def collect_settled_ids(tasks: list[Json], now: str) -> frozenset[str]:
+def collect_settled_ids(tasks: list[Task], now: str) -> frozenset[str]:
     """Return the ids of the tasks whose state is old. `now` is the cluster's time, because the user's may differ."""
     limit = (datetime.fromisoformat(now[:19]) - SETTLED).isoformat()
     return frozenset(task["ID"] for task in tasks if (task["Status"].get("Timestamp") or now) < limit)
 
 
-def _describe_wait(service: Json, tasks: list[Json], earlier: frozenset[str]) -> str:
+def _describe_wait(service: Service, tasks: list[Task], earlier: frozenset[str]) -> str:
     """Say what the newest task that is not running does or waits for."""
     if reasons.is_update_waiting(update := service.get("UpdateStatus") or {}):
-        return str(update["Message"])
+        return update["Message"]
     others = [task for task in tasks if task["Status"]["State"] not in ("running", "shutdown", "complete")]
     others = [task for task in others if task["ID"] not in earlier]
     if not others:
@@ -323,4 +330,4 @@ def _describe_wait(service: Json, tasks: list[Json], earlier: frozenset[str]) ->
     task = max(others, key=lambda task: (bool(task["Status"].get("Err")), task["Version"]["Index"]))
     if is_setting_up(task):
         return SETTING_UP
-    return str(task["Status"].get("Err") or ("not healthy yet" if is_early(task) else task["Status"]["State"]))
+    return task["Status"].get("Err") or ("not healthy yet" if is_early(task) else task["Status"]["State"])

@@ -9,13 +9,16 @@ from functools import partial
 from ..api.answers import Json
 from ..api.client import Client
 from ..api.errors import ApiError
+from ..api.objects import Blob, inspect_node, list_blobs, list_networks, list_nodes, list_services, list_tasks
+from ..api.parts import image_of, labels_of, placement_of, volume_options_of
 from ..api.reading import Access
+from ..api.schema import Cluster, NetworkResource, Node, ServiceSpec, TaskSpec
 from ..resources import history, networks, patch, volumes
 from ..resources.image_copies import list_image_hosts
-from ..resources.patch import labels_of, read, write
+from ..resources.patch import read
 from ..resources.publications import list_publications
 from ..resources.registry_logins import LOGIN_LABEL
-from ..resources.service import IMAGE, PLATFORMS, Services
+from ..resources.service import Services
 from ..resources.service_values import image_name
 from ..resources.stack import KINDS, NAMESPACE
 from ..resources.survey import HostSurvey, survey_hosts
@@ -38,6 +41,7 @@ from .image.images import (
     list_declared_folders,
     query_each,
 )
+from .plan.services import read_wanted
 from .state import Image, State, list_mounts, make_stack_filter, name_repository
 
 
@@ -54,13 +58,14 @@ def recall_folders(client: Client, stack: str, read_only: list[str], lenient: bo
 
 def read_stack(access: Access, stack: str) -> State:
     """Return the part of the state that does not depend on the files."""
-    cluster = access.ask("/swarm")
+    cluster: Cluster | None = access.ask("/swarm")
     if cluster is None:
         return State(stack)
     level = volumes.read_feature_level(access.client)
     managed = volumes.list_managed_volumes(access.client) if level >= levels.VOLUMES else []
     pools = tuple(cluster.get("DefaultAddrPool") or DEFAULT_POOL)
-    return State(stack, level, labels_of(cluster), all_services=access.ask("/services"), volumes=managed, pools=pools)
+    labels = cluster.get("Spec", {}).get("Labels", {})
+    return State(stack, level, labels, all_services=list_services(access), volumes=managed, pools=pools)
 
 
 def read_state(access: Access, services: Services, built: BuiltImages, desired: Desired, options: Options) -> State:
@@ -71,8 +76,8 @@ def read_state(access: Access, services: Services, built: BuiltImages, desired: 
     state = replace(
         state,
         manager=manager,
-        nodes=access.ask("/nodes", []),
-        tasks=access.ask("/tasks", [], filters=make_stack_filter(desired.name)),
+        nodes=list_nodes(access),
+        tasks=list_tasks(access, filters=make_stack_filter(desired.name)),
         networks=_read_networks(access, desired, options),
         blobs={kind: _read_blobs(access, kind, desired) for kind in KINDS},
         built=dict(built.found),
@@ -125,7 +130,7 @@ def add_survey(client: Client, state: State, plan: Plan) -> State:
     ports = {f"{it.number}/{it.protocol}" for it in list_publications(specs)}
     missing = {change.name for change in plan.changes if isinstance(change, CreateNetwork)}
     survey = survey_hosts(client, state.stack, list_written_volumes(specs), ports, missing)
-    return replace(state, survey=survey, nodes=client.get("/nodes"), manager=read(client.get("/info"), "Swarm.NodeID"))
+    return replace(state, survey=survey, nodes=list_nodes(client), manager=read(client.get("/info"), "Swarm.NodeID"))
 
 
 def _list_build_folders(desired: Desired, state: State, images: dict[str, Image]) -> dict[str, list[str] | None]:
@@ -149,9 +154,9 @@ def _add_builder(access: Access, desired: Desired, state: State, options: Option
     if options.builder == LOCAL:
         return replace(state, build_platform=platforms.parse_platform(options.local_platform()))
     if options.builder_socket:
-        node = access.client.get(f"/nodes/{options.builder}")
+        node = inspect_node(access.client, options.builder)
     else:  # in check mode, a chosen host may not exist yet
-        node = next((it for it in state.nodes if it["ID"] == state.manager and not options.builder), {})
+        node = next((it for it in state.nodes if it["ID"] == state.manager and not options.builder), Node())
     return replace(state, build_node=node, build_platform=platforms.read_node_platform(node))
 
 
@@ -162,18 +167,18 @@ def add_departed_services(access: Access, state: State) -> State:
     return replace(state, departed={name: former[name] for name in sorted(former.keys() - state.services.keys())})
 
 
-def _read_networks(access: Access, desired: Desired, options: Options) -> dict[str, Json]:
-    own = access.ask("/networks", [], filters=make_stack_filter(desired.name)) if options.prune else []
+def _read_networks(access: Access, desired: Desired, options: Options) -> dict[str, NetworkResource]:
+    own = list_networks(access, filters=make_stack_filter(desired.name)) if options.prune else []
     names = {entry["name"] for given in desired.services.values() for entry in given["networks"]}
     named = {name: network for name in sorted(names) if (network := networks.find(access, name))}
     return {**{network["Name"]: network for network in own}, **named}
 
 
-def _read_blobs(access: Access, kind: str, desired: Desired) -> dict[str, Json]:
-    found = access.ask(f"/{kind}s", [], filters=make_stack_filter(desired.name))
+def _read_blobs(access: Access, kind: str, desired: Desired) -> dict[str, Blob]:
+    found = list_blobs(access, kind, filters=make_stack_filter(desired.name))
     own = f"{desired.name}_"  # the filter matches prefixes
     if names := {own if it["name"].startswith(own) else it["name"]: True for it in desired.get_blobs(kind).values()}:
-        found += access.ask(f"/{kind}s", [], filters={"name": names})
+        found += list_blobs(access, kind, filters={"name": names})
     return {item["Spec"]["Name"]: item for item in found}
 
 
@@ -181,7 +186,7 @@ def _read_volume_hosts(access: Access, desired: Desired, state: State) -> dict[s
     names = {name for step in desired.steps.values() for name in step["external"]}
     names.update(it["source"] for given in desired.services.values() for it in given["mounts"] if "driver_config" in it)
     deployed = (mount for service in state.services.values() for mount in list_mounts(service["Spec"]))
-    names.update(mount.get("Source", "") for mount in deployed if read(mount, "VolumeOptions.DriverConfig"))
+    names.update(mount.get("Source", "") for mount in deployed if volume_options_of(mount).get("DriverConfig"))
     return locate_volumes(access, names)
 
 
@@ -191,7 +196,8 @@ def _read_volume_stacks(access: Access, desired: Desired, state: State) -> dict[
     fixed = {name for name in declared if not name.startswith((f"{desired.name}_", f"{desired.name}."))}
     found = {}
     for name, hosts in locate_volumes(access, fixed - {volume["Name"] for volume in state.volumes}).items():
-        if stacks := {labels_of(host["Volume"]).get(NAMESPACE, "") for host in hosts if "Volume" in host} - {""}:
+        copies = [host["Volume"] for host in hosts if "Volume" in host]
+        if stacks := {(it.get("Labels") or {}).get(NAMESPACE, "") for it in copies} - {""}:
             found[name] = desired.name if desired.name in stacks else min(stacks)
     return found
 
@@ -220,7 +226,7 @@ def locate_volumes(access: Access, names: set[str]) -> dict[str, list[Json]]:
 
 def _resolve_image(services: Services, desired: Desired, short: str, state: State, options: Options) -> Image:
     given, step, current = desired.services[short], desired.steps[short], state.find_spec(short)
-    declared, old = given["image"], read(current, IMAGE) or ""
+    declared, old = given["image"], image_of(current)
     if step["build"]:
         built = state.built.get(step["build"]) or {}
         own = f"{name_repository(desired.name)}:{step['build']}"
@@ -230,9 +236,11 @@ def _resolve_image(services: Services, desired: Desired, short: str, state: Stat
         services.note_build(reference)
         return Image(reference, platforms.find_build_platforms(step["build"], desired, state))
     is_same = old == declared if "@" in declared else image_name(old) == image_name(declared)
-    pin = patch.Plan({"Labels": labels_of(current or {})}, after={} if is_same else {"image": declared})
-    write(pin.wanted, IMAGE, old if is_same else declared)
-    write(pin.wanted, PLATFORMS, read(current, PLATFORMS) if is_same and "@" in old else None)
+    template = TaskSpec(ContainerSpec={"Image": old if is_same else declared})
+    if is_same and "@" in old:
+        template["Placement"] = placement_of(current).copy()
+    spec = ServiceSpec(Labels=labels_of(current or {}), TaskTemplate=template)
+    pin = patch.Plan(dict(spec), after={} if is_same else {"image": declared})
     # An image that is loaded again may get another id, so the service must not stay pinned to the lost one.
     has_lost_pin = short in state.imageless and "@" in old
     resolve = "always" if step["pull"] or has_lost_pin else options.resolve_image
@@ -242,4 +250,5 @@ def _resolve_image(services: Services, desired: Desired, short: str, state: Stat
         resolve = "always" if copy else "changed"
     services.pin(pin, current, declared, resolve, given["placement"]["platforms"], copy)
     services.log_in(pin, current, renews=state.level < levels.ANONYMOUS_RETRY)
-    return Image(read(pin.wanted, IMAGE), read(pin.wanted, PLATFORMS), pin.wanted["Labels"].get(LOGIN_LABEL, ""))
+    spec = read_wanted(pin)
+    return Image(image_of(spec), placement_of(spec).get("Platforms"), spec["Labels"].get(LOGIN_LABEL, ""))

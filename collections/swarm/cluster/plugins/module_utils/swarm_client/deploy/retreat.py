@@ -10,11 +10,11 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field, replace
 
-from ..api.answers import Json
 from ..api.errors import ClientError
 from ..api.polling import Tell
 from ..api.reading import Access
 from ..rules.reasons import omit_advice
+from ..api.schema import ServiceSpec
 from .changes import Change, Plan, Remove
 from .deployed import read_deployed
 from .desired import Options
@@ -91,7 +91,7 @@ class Retreat:
             self.applier.apply_change(change)
 
     def go_forward(
-        self, stack: str, back: Move, versions: Iterable[dict[str, Json]], spared: Collection[str]
+        self, stack: str, back: Move, versions: Iterable[dict[str, ServiceSpec]], spared: Collection[str]
     ) -> Move | None:
         """Try these versions in turn, after `back` was refuted. Return the move to the first that is better."""
         for specs in versions:

@@ -9,18 +9,16 @@
 
 from __future__ import annotations
 
-import copy
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass, replace
 
-from ..api.answers import Json
 from ..api.client import Client
 from ..api.errors import ClientError
+from ..api.parts import image_of, labels_of
 from ..api.reading import Access
-from ..resources import history, patch
-from ..resources.patch import labels_of, read
+from ..api.schema import KeptService, Service, ServiceSpec
+from ..resources import history
 from ..resources.routes import HOST_LABEL
-from ..resources.service import IMAGE, force
 from ..resources.stack_successors import is_in_the_way
 from ..resources.stack_variables import read_variables
 from ..rules.findings import Consent
@@ -34,12 +32,13 @@ from .deployed import collect_specs, parse_dependencies, plan_restart, read_depl
 from .desired import Desired
 from .graphs import collect_reachable
 from .kept import as_deployed
+from .plan.services import force_new_tasks
 from .plan.staying import INITIALISING, find_newly_guarded, find_staying
 from .rollback import find_newer_jobs, plan_rollback
 from .rollout.rolling import Rollout
 from .state import State
 
-_UNRECORDED: Json = {"Blobs": [], "Networks": {}, "Volumes": []}
+_UNRECORDED: KeptService = {"Blobs": [], "Networks": {}, "Volumes": []}
 
 
 @dataclass(frozen=True)
@@ -53,13 +52,13 @@ class Return:
     plan: Plan
     returned: list[str]
     report: list[str]
-    former: dict[str, Json]
+    former: dict[str, KeptService]
     spared: set[str]
     data_advice: list[str]
 
 
 def prepare_rollback(
-    client: Client, state: State, kept: dict[str, Json], uses_key: bool, spared: Collection[str] = ()
+    client: Client, state: State, kept: dict[str, KeptService], uses_key: bool, spared: Collection[str] = ()
 ) -> tuple[State, Plan]:
     """Read what a rollback to these services depends on, and plan it. Raises ClientError."""
     merged = merges.collect_wanted_versions([it["Spec"] for it in (*kept.values(), *state.services.values())])
@@ -104,7 +103,7 @@ class FailedRelease:
         same = [
             it.short
             for it in self.plan.services.values()
-            if state.find_spec(it.short) == read(former.get(it.name), "Spec")
+            if state.find_spec(it.short) == former.get(it.name, {}).get("Spec")
         ]
         unchanged = [short for short in same if short not in returned and state.find_service(short)]
         report = _describe_return(state, plan, unchanged, reasons)
@@ -126,14 +125,14 @@ class FailedRelease:
         advice = advice if old and migrations else []
         return Return(state, plan, returned, report, former, {*untouched, *reasons}, advice)
 
-    def list_newer_versions(self, failed: Rollout, back: Return) -> list[dict[str, Json]]:
+    def list_newer_versions(self, failed: Rollout, back: Return) -> list[dict[str, ServiceSpec]]:
         """Return the specs by name of each version that may work if the old one does not, the newest first."""
         before = {name: service["Spec"] for name, service in self.before.services.items()}
         versions = [self._omit_culprit(failed, before)] if failed.has_migrated() and not failed.was_down else []
         old = _omit_jobs({name: service["Spec"] for name, service in back.former.items()})
         return [it for it in (*versions, before) if _omit_jobs(it) != old]  # `before` may be an unfinished release
 
-    def _omit_culprit(self, failed: Rollout, before: dict[str, Json]) -> dict[str, Json]:
+    def _omit_culprit(self, failed: Rollout, before: dict[str, ServiceSpec]) -> dict[str, ServiceSpec]:
         """Return the release without the service whose tasks have failed. One with bad answers may be the best."""
         specs, pruned = failed.list_specs(), self.plan.removed_services
         culprit = "" if failed.has_bad_answers() else self.before.to_full_name(failed.culprit)
@@ -147,7 +146,9 @@ class FailedRelease:
         failed = [it for it in tests if progress.judge_outcome(it, state.list_tasks(it)) != progress.READY]
         return [Remove("service", it["Spec"]["Name"], it) for it in failed]
 
-    def _choose_former_services(self, kept: dict[str, Json], state: State) -> tuple[dict[str, Json], set[str]]:
+    def _choose_former_services(
+        self, kept: dict[str, KeptService], state: State
+    ) -> tuple[dict[str, KeptService], set[str]]:
         """Return the services to restore, and the names that are no part of the release. A change that was made
         between two deployments, as with `swarm scale`, is newer than what the history has kept."""
         if not history.is_whole(self.before.history):
@@ -156,7 +157,7 @@ class FailedRelease:
         planned = {*(change.name for change in self.plan.services.values()), *self.plan.removed_services}
         return former, {*former, *state.services} - planned
 
-    def _explain_staying(self, state: State, former: dict[str, Json], untouched: set[str]) -> dict[str, str]:
+    def _explain_staying(self, state: State, former: dict[str, KeptService], untouched: set[str]) -> dict[str, str]:
         steps, specs = (self.desired.whole or self.desired).steps, collect_specs(state)
         actions = {state.to_full_name(short): step.get("failure_action", "") for short, step in steps.items()}
         built = {
@@ -172,12 +173,12 @@ class FailedRelease:
 
     def _was_rolled_back(self, short: str, state: State) -> bool:
         """Return whether the cluster itself has begun or finished the service's return during this run."""
-        now, then = state.find_service(short) or {}, self.before.find_service(short)
-        return progress.is_rolled_back(now) and read(now, "UpdateStatus") != read(then, "UpdateStatus")
+        now, then = state.find_service(short) or {}, self.before.find_service(short) or {}
+        return progress.is_rolled_back(now) and now.get("UpdateStatus") != then.get("UpdateStatus")
 
 
 def prepare_forward(
-    client: Client, state: State, specs: dict[str, Json], uses_key: bool, spared: Collection[str]
+    client: Client, state: State, specs: dict[str, ServiceSpec], uses_key: bool, spared: Collection[str]
 ) -> tuple[State, Plan]:
     """Plan to give the services these specs, whose secrets, configs and networks still exist. Raises ClientError.
 
@@ -217,25 +218,25 @@ def _renew_proxies(state: State, plan: Plan) -> dict[str, DeclareService]:
         if change.current is None or created.isdisjoint(plan.needs[short]) or not _may_restart(state, change.current):
             continue
         if change.spec["TaskTemplate"] == change.current["Spec"]["TaskTemplate"]:
-            force(forced := patch.Plan(copy.deepcopy(change.spec)))
-            renewed[short] = replace(change, spec=forced.wanted)
+            renewed[short] = replace(change, spec=force_new_tasks(change.spec))
     return renewed
 
 
-def _may_restart(state: State, service: Json) -> bool:
+def _may_restart(state: State, service: Service) -> bool:
     """Return whether a service is routed, and has no written files to lose."""
     task_ids = (task["ID"] for task in state.list_tasks(service))
     return HOST_LABEL in labels_of(service) and state.written.keys().isdisjoint(task_ids)
 
 
-def _omit_jobs(specs: dict[str, Json]) -> dict[str, Json]:
+def _omit_jobs(specs: dict[str, ServiceSpec]) -> dict[str, ServiceSpec]:
     return {name: spec for name, spec in specs.items() if not progress.runs_once({"Spec": spec})}
 
 
-def _list_other_images(former: dict[str, Json], kept: dict[str, Json]) -> list[str]:
+def _list_other_images(former: dict[str, KeptService], kept: dict[str, KeptService]) -> list[str]:
     """Return the services that had left the last good deployment's image before this run, as in an earlier attempt."""
-    lasting = [name for name in sorted(former.keys() & kept.keys()) if not progress.runs_once(former[name])]
-    return [name for name in lasting if read(former[name]["Spec"], IMAGE) != read(kept[name]["Spec"], IMAGE)]
+    specs = {name: former[name]["Spec"] for name in sorted(former.keys() & kept.keys())}
+    lasting = [name for name, spec in specs.items() if not progress.runs_once({"Spec": spec})]
+    return [name for name in lasting if image_of(specs[name]) != image_of(kept[name]["Spec"])]
 
 
 def _describe_return(state: State, plan: Plan, unchanged: list[str], reasons: dict[str, str]) -> list[str]:

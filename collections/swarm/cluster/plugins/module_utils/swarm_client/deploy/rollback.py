@@ -10,13 +10,13 @@ import copy
 import re
 from collections.abc import Collection, Iterator
 
-from ..api.answers import Json
 from ..api.errors import ClientError
+from ..api.parts import container_of, image_of, labels_of, placement_of, spec_of, template_of
+from ..api.schema import KeptBlob, KeptService, Mount, ServiceSpec
 from ..resources import blobs, history, patch, volumes
 from ..resources.origins import Entry
-from ..resources.patch import labels_of, read, write
 from ..resources.registry_logins import LOGIN_LABEL
-from ..resources.service import IMAGE, force
+from ..resources.service import IMAGE
 from ..resources.service_table import OPTIONS
 from ..resources.service_values import mode_of, mode_options
 from ..resources.stack import KINDS
@@ -46,11 +46,9 @@ from .data.writes import list_writable_content
 from .deployed import drop_job_dependencies, is_one_shot, order_dependencies
 from .desired import Options
 from .plan.planning import add_services, order_services
-from .plan.services import find_repeat_reason
+from .plan.services import find_repeat_reason, force_new_tasks
 from .state import FILES, State, list_mounts
 from .traffic import public_ports, route_moves
-
-_CONSTRAINTS, _FORCED = "TaskTemplate.Placement.Constraints", "TaskTemplate.ForceUpdate"
 
 
 def choose_deployment(state: State, number: int | None) -> Entry:
@@ -87,10 +85,10 @@ def choose_deployment(state: State, number: int | None) -> Entry:
     return kept[-1]
 
 
-def plan_rollback(state: State, kept: dict[str, Json], spared: Collection[str] = ()) -> Plan:
+def plan_rollback(state: State, kept: dict[str, KeptService], spared: Collection[str] = ()) -> Plan:
     """Plan the rollback to a deployment whose services are `kept`, by name. The `spared` ones stay as they are."""
     plan = Plan()
-    once = {name for name, it in (state.services | kept).items() if _is_left_alone(it, state)}
+    once = {name for name, it in (state.services | kept).items() if _is_left_alone(it["Spec"], state)}
     unscheduled = _remove_new_schedules({name: kept[name] for name in once & kept.keys() - set(spared)}, state, plan)
     kept = kept | unscheduled
     left = {*(once - unscheduled.keys()), *spared, *_find_replaced(kept, state, spared)}
@@ -121,9 +119,9 @@ def plan_rollback(state: State, kept: dict[str, Json], spared: Collection[str] =
     return plan
 
 
-def _remove_new_schedules(one_shots: dict[str, Json], state: State, plan: Plan) -> dict[str, Json]:
+def _remove_new_schedules(one_shots: dict[str, KeptService], state: State, plan: Plan) -> dict[str, KeptService]:
     """Return the kept jobs that have got a schedule since, with one that is never due. So no update runs them."""
-    found = {}
+    found: dict[str, KeptService] = {}
     for name, kept in sorted(one_shots.items()):
         spec, present = kept["Spec"], labels_of(state.services.get(name, {}))
         if CRON in present and mode_of(spec).endswith("-job"):
@@ -134,34 +132,36 @@ def _remove_new_schedules(one_shots: dict[str, Json], state: State, plan: Plan) 
     return found
 
 
-def _find_replaced(kept: dict[str, Json], state: State, spared: Collection[str]) -> list[str]:
+def _find_replaced(kept: dict[str, KeptService], state: State, spared: Collection[str]) -> list[str]:
     """Return the former names of the spared services. Their data, ports and routes are taken."""
     renamed = [it["Spec"] for name, it in state.services.items() if name in spared and name not in kept]
     gone = {name: it["Spec"] for name, it in kept.items() if name not in state.services}
     return [name for name, spec in gone.items() if any(is_in_the_way(spec, it) for it in renamed)]
 
 
-def find_newer_jobs(kept: dict[str, Json], state: State) -> list[str]:
+def find_newer_jobs(kept: dict[str, KeptService], state: State) -> list[str]:
     """Return the one-shot services that have completed in a version that the kept deployment did not have."""
     found = []
-    for name in sorted(name for name, it in state.services.items() if _is_left_alone(it, state)):
+    for name in sorted(name for name, it in state.services.items() if _is_left_alone(it["Spec"], state)):
         done = [task for task in state.list_tasks(state.services[name]) if task["Status"]["State"] == "complete"]
         last = max(done, key=lambda task: task.get("CreatedAt", ""), default=None)
-        if last and read(last, "Spec.ContainerSpec") != read(kept.get(name), "Spec.TaskTemplate.ContainerSpec"):
+        if last and last["Spec"].get("ContainerSpec", {}) != container_of(kept.get(name, {}).get("Spec")):
             found.append(state.to_short_name(name))
     return found
 
 
-def _is_left_alone(service: Json, state: State) -> bool:
+def _is_left_alone(spec: ServiceSpec, state: State) -> bool:
     """Return whether a rollback skips this one-shot service. Scheduled jobs are restored: no update runs them."""
-    return progress.CRON_LABEL not in labels_of(service) and is_one_shot(service, state)
+    return progress.CRON_LABEL not in labels_of(spec) and is_one_shot({"Spec": spec}, state)
 
 
-def _restore_spec(kept: Json, state: State, plan: Plan) -> Json:
-    spec: Json = copy.deepcopy(kept["Spec"])
-    current = read(state.services.get(spec["Name"]), "Spec")
-    _copy_field(spec, current or {}, _FORCED)
-    spec["Labels"] = _merge_labels(spec, current or {}, (LOGIN_LABEL,))
+def _restore_spec(kept: KeptService, state: State, plan: Plan) -> ServiceSpec:
+    spec = copy.deepcopy(kept["Spec"])
+    current = spec_of(state.services.get(spec["Name"]))
+    spec["TaskTemplate"].pop("ForceUpdate", None)
+    if (forced := template_of(current).get("ForceUpdate")) is not None:
+        spec["TaskTemplate"]["ForceUpdate"] = forced
+    spec["Labels"] = _merge_labels(spec, current, (LOGIN_LABEL,))
     if current and _keep_data_mounts(spec, current, plan):
         old, present = (labels_of(it).get(blobs.BACKUP_PASSWORD) for it in (spec, current))
         if old and present and old != present:
@@ -178,7 +178,7 @@ def _restore_spec(kept: Json, state: State, plan: Plan) -> Json:
     for blob in kept["Blobs"]:
         if blobs.users_of(blob["Kind"], {"ID": blob["ID"], "Spec": {"Name": blob["Name"]}}, [{"Spec": spec}]):
             _rename_blob(spec, blob, _revive_blob(blob, state, plan))
-    for joined in read(spec, "TaskTemplate.Networks") or []:
+    for joined in template_of(spec).get("Networks") or []:
         if request := kept["Networks"].get(joined["Target"]):
             name = request["Name"]
             joined["Target"] = state.networks.get(name, {}).get("Id", name)
@@ -187,24 +187,17 @@ def _restore_spec(kept: Json, state: State, plan: Plan) -> Json:
     return spec
 
 
-def _copy_field(spec: Json, current: Json, path: str) -> None:
-    if (value := read(current, path)) is None:
-        patch.erase(spec, path)
-    else:
-        write(spec, path, value)
-
-
-def _merge_labels(spec: Json, current: Json, prefixes: tuple[str, ...]) -> Json:
+def _merge_labels(spec: ServiceSpec, current: ServiceSpec, prefixes: tuple[str, ...]) -> dict[str, str]:
     """Return the old labels, but with the current labels for these prefixes."""
     old = {key: text for key, text in spec["Labels"].items() if not key.startswith(prefixes)}
     return old | {key: text for key, text in labels_of(current).items() if key.startswith(prefixes)}
 
 
-def _collect_data_mounts(spec: Json) -> dict[str, Json]:
+def _collect_data_mounts(spec: ServiceSpec) -> dict[str, Mount]:
     return {it["Target"]: it for it in list_mounts(spec) if it.get("Source") and it.get("Type") in ("volume", "bind")}
 
 
-def _keep_data_mounts(spec: Json, current: Json, plan: Plan) -> bool:
+def _keep_data_mounts(spec: ServiceSpec, current: ServiceSpec, plan: Plan) -> bool:
     """Give the spec the writable mounts that it has gained, and its present host. Returns whether it has a volume."""
     name, old, now = spec["Name"], _collect_data_mounts(spec), _collect_data_mounts(current)
     sources = {it["Source"] for it in old.values()}
@@ -226,21 +219,25 @@ def _keep_data_mounts(spec: Json, current: Json, plan: Plan) -> bool:
     common = [
         it for it in now.values() if it["Source"] in {mount["Source"] for mount in _collect_data_mounts(spec).values()}
     ]
-    if any(it["Type"] == "volume" or not it.get("ReadOnly") for it in common) and read(spec, _CONSTRAINTS) != read(
-        current, _CONSTRAINTS
-    ):
-        _copy_field(spec, current, _CONSTRAINTS)
+    has_data = any(it["Type"] == "volume" or not it.get("ReadOnly") for it in common)
+    constraints = placement_of(current).get("Constraints")
+    if has_data and constraints != placement_of(spec).get("Constraints"):
+        placement_of(spec).pop("Constraints", None)
+        if constraints is not None:
+            spec["TaskTemplate"].setdefault("Placement", {})["Constraints"] = constraints
         plan.notes.append(f"{name} keeps its present constraints, so that it stays with its data.")
     return any(it["Type"] == "volume" for it in common)
 
 
-def _keep_volume(spec: Json, current: Json, mount: Json) -> None:
+def _keep_volume(spec: ServiceSpec, current: ServiceSpec, mount: Mount) -> None:
     others = [it for it in list_mounts(spec) if it["Target"] != mount["Target"]]
-    write(spec, "TaskTemplate.ContainerSpec.Mounts", [*others, copy.deepcopy(mount)])
-    _copy_field(spec, current, "UpdateConfig")  # it may say stop-first for this mount's sake
+    spec["TaskTemplate"]["ContainerSpec"]["Mounts"] = [*others, copy.deepcopy(mount)]
+    spec.pop("UpdateConfig", None)
+    if (config := current.get("UpdateConfig")) is not None:  # it may say stop-first for this mount's sake
+        spec["UpdateConfig"] = config
 
 
-def _set_files_image(mount: Json, content: Json) -> Json:
+def _set_files_image(mount: Mount, content: Mount) -> Mount:
     """Return a merged folder's mount with the files that the same folder had as content."""
     labels = read_mount_labels(mount)
     if FILES not in labels or labels[PATH] != read_mount_labels(content).get(PATH):
@@ -248,7 +245,7 @@ def _set_files_image(mount: Json, content: Json) -> Json:
     return {**mount, "VolumeOptions": {**mount["VolumeOptions"], "Labels": {**labels, FILES: content["Source"]}}}
 
 
-def _order_files(spec: Json, current: Json | None, state: State, plan: Plan) -> None:
+def _order_files(spec: ServiceSpec, current: ServiceSpec | None, state: State, plan: Plan) -> None:
     """Set a new merge order for each volume that has other files, also from a migration. An order works only once."""
     present = {(it["Target"], it.get("Source")): read_mount_labels(it) for it in list_mounts(current)}
     for mount in (it for it in list_mounts(spec) if FILES in read_mount_labels(it)):
@@ -264,9 +261,9 @@ def _order_files(spec: Json, current: Json | None, state: State, plan: Plan) -> 
             labels[ORDER] = before[ORDER]
 
 
-def _revive_blob(blob: Json, state: State, plan: Plan) -> str:
+def _revive_blob(blob: KeptBlob, state: State, plan: Plan) -> str:
     """Plan to restore a removed secret or config, and return its name. Other content may have its old name."""
-    kind, name = blob["Kind"], str(blob["Name"])
+    kind, name = blob["Kind"], blob["Name"]
     names = {item["ID"]: known for known, item in state.blobs[kind].items()}
     names |= {it.id: it.name for it in plan.changes if isinstance(it, Revive) and it.kind == kind}
     if (present := blob.get("EqualID", blob["ID"])) in names:
@@ -282,18 +279,21 @@ def _revive_blob(blob: Json, state: State, plan: Plan) -> str:
     return name
 
 
-def _rename_blob(spec: Json, blob: Json, name: str) -> None:
-    word = blob["Kind"].capitalize()
-    for entry in read(spec, f"TaskTemplate.ContainerSpec.{word}s") or []:
-        if entry[f"{word}ID"] == blob["ID"]:
-            entry[f"{word}ID"], entry[f"{word}Name"] = blob.get("EqualID", blob["ID"]), name
+def _rename_blob(spec: ServiceSpec, blob: KeptBlob, name: str) -> None:
+    container, new_id = container_of(spec), blob.get("EqualID", blob["ID"])
+    for secret in container.get("Secrets", []) if blob["Kind"] == "secret" else ():
+        if secret["SecretID"] == blob["ID"]:
+            secret["SecretID"], secret["SecretName"] = new_id, name
+    for config in container.get("Configs", []) if blob["Kind"] == "config" else ():
+        if config["ConfigID"] == blob["ID"]:
+            config["ConfigID"], config["ConfigName"] = new_id, name
     for label in blobs.list_naming_labels(blob["Kind"], spec["Labels"]) if name != blob["Name"] else ():
         spec["Labels"][label] = ",".join(
             name if it.strip() == blob["Name"] else it for it in spec["Labels"][label].split(",")
         )
 
 
-def _plan_change(short: str, spec: Json, jobs: set[str], state: State, plan: Plan) -> DeclareService | None:
+def _plan_change(short: str, spec: ServiceSpec, jobs: set[str], state: State, plan: Plan) -> DeclareService | None:
     name, service, spec = state.to_full_name(short), state.find_service(short), drop_job_dependencies(spec, jobs)
     current = drop_job_dependencies(service["Spec"], jobs) if service else {}
     if current and mode_of(current) != mode_of(spec):
@@ -305,19 +305,19 @@ def _plan_change(short: str, spec: Json, jobs: set[str], state: State, plan: Pla
     before, after = patch.differences(
         [*OPTIONS, patch.Option("image", IMAGE), *mode_options(mode_of(spec))], current, spec
     )
-    if "@" not in read(spec, IMAGE):
-        text = f"service {name} had {read(spec, IMAGE)} without a digest, so that may be a newer build now"
-        plan.warn(UNCERTAIN_IMAGE, read(spec, IMAGE), text)
+    if "@" not in image_of(spec):
+        text = f"service {name} had {image_of(spec)} without a digest, so that may be a newer build now"
+        plan.warn(UNCERTAIN_IMAGE, image_of(spec), text)
     if spec["TaskTemplate"] != current.get("TaskTemplate"):
         repeat = None
     elif repeat:
-        force(patch.Plan(spec))
+        spec = force_new_tasks(spec)
     return DeclareService(
         short, name, spec, service, before, after if service else {"mode": mode_of(spec), **after}, repeat
     )
 
 
-def _plan_blob_removals(state: State, changed: set[str], specs: list[Json]) -> Iterator[Remove]:
+def _plan_blob_removals(state: State, changed: set[str], specs: list[ServiceSpec]) -> Iterator[Remove]:
     """Yield removals for the secrets and configs that only the undone version uses, except backup passwords."""
     future = [*(it for it in state.all_services if it["Spec"]["Name"] not in changed), *({"Spec": it} for it in specs)]
     for kind in KINDS:

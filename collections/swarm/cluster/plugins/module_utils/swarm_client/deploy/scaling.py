@@ -8,9 +8,9 @@ from __future__ import annotations
 import copy
 from collections.abc import Iterator, Mapping
 
-from ..api.answers import Json
+from ..api.parts import labels_of, replicas_of, template_of
+from ..api.schema import ServiceSpec
 from ..resources import volumes
-from ..resources.patch import labels_of, read, write
 from ..resources.service_values import mode_of
 from ..resources.stack_successors import find_shared_data
 from ..rules.findings import Finding
@@ -28,17 +28,20 @@ from .deployed import (
 )
 from .state import SLOT, State, list_mounts
 
-REPLICAS = "Mode.Replicated.Replicas"
-Specs = Mapping[str, Json]
+Specs = Mapping[str, ServiceSpec]
 """By the services' names in the file."""
 
 
-def read_replicas(spec: Json | None) -> int | None:
+def read_replicas(spec: ServiceSpec | None) -> int | None:
     """Return the number of replicas, or None for a global service or a job."""
     if spec is None or mode_of(spec) != "replicated":
         return None
-    count = read(spec, REPLICAS)
-    return 1 if count is None else int(count)
+    count = replicas_of(spec)
+    return 1 if count is None else count
+
+
+def set_replicas(spec: ServiceSpec, count: int) -> None:
+    spec.setdefault("Mode", {}).setdefault("Replicated", {})["Replicas"] = count
 
 
 def list_active_services(state: State) -> list[str]:
@@ -81,9 +84,9 @@ def plan_scale(state: State, counts: Mapping[str, int], deployed: Specs) -> Plan
             plan.findings.append(Finding(INVALID, short, fact))
         elif count != present:
             # A newer version's failed migration must not hold back the version that was deployed.
-            is_deployed = spec["TaskTemplate"] == read(deployed.get(short), "TaskTemplate")
+            is_deployed = spec["TaskTemplate"] == template_of(deployed.get(short))
             wanted = drop_job_dependencies(copy.deepcopy(spec), failed if is_deployed and count > present else set())
-            write(wanted, REPLICAS, count)
+            set_replicas(wanted, count)
             plan.changes.append(
                 DeclareService(short, name, wanted, service, {"replicas": present}, {"replicas": count})
             )
@@ -99,17 +102,17 @@ def plan_scale(state: State, counts: Mapping[str, int], deployed: Specs) -> Plan
     return plan
 
 
-def _has_schedule(spec: Json) -> bool:
-    return bool(labels_of(spec).get(CRON, ON_DEMAND) != ON_DEMAND)
+def _has_schedule(spec: ServiceSpec) -> bool:
+    return labels_of(spec).get(CRON, ON_DEMAND) != ON_DEMAND
 
 
-def _describe_kind(spec: Json) -> str:
+def _describe_kind(spec: ServiceSpec) -> str:
     if _has_schedule(spec):
         return "a scheduled job"
     return "a job" if mode_of(spec).endswith("-job") else "global"
 
 
-def _reject_second_writers(short: str, spec: Json) -> Iterator[Finding]:
+def _reject_second_writers(short: str, spec: ServiceSpec) -> Iterator[Finding]:
     """Yield a refusal for each volume that new replicas would share. Only a deployment can place them safely."""
     if labels_of(spec).get(volumes.LABEL) == volumes.SHARED:
         return
@@ -120,7 +123,7 @@ def _reject_second_writers(short: str, spec: Json) -> Iterator[Finding]:
             yield Finding(TWO_WRITERS, source, f"{short} writes to volume {source}", remedy)
 
 
-def _warn_of_empty_volumes(short: str, spec: Json, count: int, state: State) -> Iterator[Finding]:
+def _warn_of_empty_volumes(short: str, spec: ServiceSpec, count: int, state: State) -> Iterator[Finding]:
     known = {volume["Name"] for volume in state.volumes}
     for mount in (it for it in list_mounts(spec) if it.get("Type") == "volume"):
         source = mount.get("Source", "")
@@ -143,7 +146,7 @@ def _reject_other_writers(short: str, running: Specs, deployed: Specs) -> Iterat
             yield Finding(TWO_WRITERS, source, fact, remedy)
 
 
-def _review_stops(short: str, spec: Json, stopped: set[str], plan: Plan) -> None:
+def _review_stops(short: str, spec: ServiceSpec, stopped: set[str], plan: Plan) -> None:
     if short in stopped:
         if short in plan.services and COMMAND in labels_of(spec):
             fact = f"the backups of {short} fail while it is stopped, because they run a command in it"

@@ -6,8 +6,21 @@ import re
 from dataclasses import dataclass, field
 
 from ..api.answers import Json
+from ..api.objects import Blob
+from ..api.parts import container_of, labels_of
+from ..api.schema import (
+    HostImage,
+    KeptService,
+    Mount,
+    NetworkResource,
+    Node,
+    Platform,
+    Service,
+    ServiceSpec,
+    Task,
+    VolumeInfo,
+)
 from ..resources.origins import Entry
-from ..resources.patch import labels_of, read
 from ..resources.stack import KINDS, NAMESPACE
 from ..resources.survey import HostSurvey
 from ..rules import levels, programs
@@ -39,7 +52,7 @@ class Image:
     `login` is the label for its registry's credentials. `folders` are its VOLUMEs, or None if they are unknown."""
 
     reference: str
-    platforms: list[Json] | None = None
+    platforms: list[Platform] | None = None
     login: str = ""
     folders: list[str] | None = None
     is_unread: bool = False  # the folders matter, but no host has the image
@@ -77,39 +90,39 @@ class State:
 
     stack: str
     level: int = levels.KEPT_FOLDERS
-    labels: Json = field(default_factory=dict)  # the cluster's
+    labels: dict[str, str] = field(default_factory=dict)  # the cluster's
     manager: str = ""  # the id of the node that answers; "" without a cluster
-    nodes: list[Json] = field(default_factory=list)
-    build_node: Json = field(default_factory=dict)  # the node that builds, if one does
-    build_platform: Json = field(default_factory=dict)  # of the engine that builds; empty if it is unknown
-    all_services: list[Json] = field(default_factory=list)
-    tasks: list[Json] = field(default_factory=list)  # of the stack
-    networks: dict[str, Json] = field(default_factory=dict)
-    blobs: dict[str, dict[str, Json]] = field(default_factory=lambda: {kind: {} for kind in KINDS})
-    volumes: list[Json] = field(default_factory=list)  # the managed ones
+    nodes: list[Node] = field(default_factory=list)
+    build_node: Node = field(default_factory=Node)  # the node that builds, if one does
+    build_platform: Platform = field(default_factory=Platform)  # of the engine that builds; empty if it is unknown
+    all_services: list[Service] = field(default_factory=list)
+    tasks: list[Task] = field(default_factory=list)  # of the stack
+    networks: dict[str, NetworkResource] = field(default_factory=dict)
+    blobs: dict[str, dict[str, Blob]] = field(default_factory=lambda: {kind: {} for kind in KINDS})
+    volumes: list[VolumeInfo] = field(default_factory=list)  # the managed ones
     volume_hosts: dict[str, list[Json]] = field(default_factory=dict)  # of external volumes and those with options
     volume_stacks: dict[str, str] = field(default_factory=dict)  # who has created the unmanaged ones with a fixed name
     unmanaged_data: frozenset[str] = frozenset()  # of the volumes that are backed up first: those that only hosts have
     built: dict[str, Json] = field(default_factory=dict)  # by digest
     images: dict[str, Image] = field(default_factory=dict)  # by the service's name in the file
     imageless: frozenset[str] = frozenset()  # the services without a build whose image no host has any more
-    image_hosts: dict[str, list[Json]] = field(default_factory=dict)  # by reference: the hosts' answers so far
+    image_hosts: dict[str, list[HostImage]] = field(default_factory=dict)  # by reference: the hosts' answers so far
     volume_files: dict[str, VolumeFiles] = field(default_factory=dict)  # by volume
     written: dict[str, list[str]] = field(default_factory=dict)  # by task: some files that only its content has
     history: list[Entry] = field(default_factory=list)
-    departed: dict[str, Json] = field(default_factory=dict)  # services of the last kept deployment that are gone
+    departed: dict[str, KeptService] = field(default_factory=dict)  # services of the last kept deployment that are gone
     contested_names: frozenset[tuple[str, str]] = frozenset()  # of secrets and configs, each with its kind
     moved_files: dict[str, dict[str, FileOwner]] = field(default_factory=dict)  # by service and target; private ones
     survey: tuple[HostSurvey, ...] = ()  # what the cluster did not create; empty with a manager before 0.9
     pools: tuple[str, ...] = DEFAULT_POOL  # from which new networks get their subnets
     compose_subnets: tuple[str, ...] | None = None  # in a move: those that Compose's containers leave
 
-    def is_own(self, item: Json) -> bool:
+    def is_own(self, item: Service | NetworkResource | Blob) -> bool:
         """Return whether an object belongs to the stack."""
-        return bool(labels_of(item).get(NAMESPACE) == self.stack)
+        return labels_of(item).get(NAMESPACE) == self.stack
 
     @property
-    def services(self) -> dict[str, Json]:
+    def services(self) -> dict[str, Service]:
         """Return the stack's services."""
         return {service["Spec"]["Name"]: service for service in self.all_services if self.is_own(service)}
 
@@ -128,31 +141,31 @@ class State:
         """Return a service's name in the file."""
         return name.removeprefix(f"{self.stack}_")
 
-    def find_service(self, short: str) -> Json | None:
+    def find_service(self, short: str) -> Service | None:
         """Return the service with this name in the file, even if it lacks the stack's label."""
         name = self.to_full_name(short)
         return next((service for service in self.all_services if service["Spec"]["Name"] == name), None)
 
-    def find_spec(self, short: str) -> Json | None:
+    def find_spec(self, short: str) -> ServiceSpec | None:
         """Return a service's present spec."""
         return (self.find_service(short) or {}).get("Spec")
 
-    def find_last_spec(self, short: str) -> Json | None:
+    def find_last_spec(self, short: str) -> ServiceSpec | None:
         """Return a service's present spec, or the one that it had before `down`."""
-        return self.find_spec(short) or read(self.departed.get(self.to_full_name(short)), "Spec")
+        return self.find_spec(short) or self.departed.get(self.to_full_name(short), {}).get("Spec")
 
-    def list_tasks(self, service: Json) -> list[Json]:
+    def list_tasks(self, service: Service) -> list[Task]:
         """Return a service's tasks, with their history."""
         return [task for task in self.tasks if task["ServiceID"] == service["ID"]]
 
 
-def list_mounts(spec: Json | None) -> list[Json]:
+def list_mounts(spec: ServiceSpec | None) -> list[Mount]:
     """Return the mounts in a service's spec."""
-    return list(read(spec, "TaskTemplate.ContainerSpec.Mounts") or [])
+    return list(container_of(spec).get("Mounts") or [])
 
 
-def list_folder_images(spec: Json | None) -> set[str]:
+def list_folder_images(spec: ServiceSpec | None) -> set[str]:
     """Return the images with the files of a spec's content and merged folders."""
     content = {mount["Source"] for mount in list_mounts(spec) if mount.get("Type") == "content"}
-    merged = {(read(mount, "VolumeOptions.Labels") or {}).get(FILES, NO_FILES) for mount in list_mounts(spec)}
+    merged = {mount.get("VolumeOptions", {}).get("Labels", {}).get(FILES, NO_FILES) for mount in list_mounts(spec)}
     return content | (merged - {NO_FILES})

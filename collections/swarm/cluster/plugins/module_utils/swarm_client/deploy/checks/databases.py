@@ -11,11 +11,13 @@ from collections.abc import Callable, Iterator
 from dataclasses import replace
 from functools import cache, partial
 
-from ...api.answers import Json
 from ...api.errors import ApiError, ClientError
+from ...api.objects import inspect_node
+from ...api.parts import container_of, image_of, spec_of
+from ...api.schema import ServiceSpec
 from ...resources.image_copies import list_image_hosts
 from ...resources.patch import read
-from ...resources.service import IMAGE, Services
+from ...resources.service import Services
 from ...resources.service_values import mode_of
 from ...rules.findings import Finding, Kind, Severity
 from ..changes import DeclareService, Plan
@@ -60,18 +62,18 @@ def check_databases(
 def _check_service(
     services: Services, state: State, plan: Plan, change: DeclareService, pull: Callable[[str], None] | None
 ) -> Iterator[Finding]:
-    former = read(change.current or state.departed.get(change.name), "Spec")
+    former = spec_of(change.current) or state.departed.get(change.name, {}).get("Spec", {})
     specs = [former, change.spec] if former else [change.spec]
     has_storage = any(any(postgres.locate_mounts(spec).values()) for spec in specs)
     is_same = former and _list_inputs(former) == _list_inputs(change.spec)
     is_unbuilt = change.short in state.images and not state.images[change.short].reference
     if not has_storage or is_same or is_unbuilt or mode_of(change.spec).endswith("-job"):
         return
-    reference = read(change.spec, IMAGE)
+    reference = image_of(change.spec)
     image = _read_image(services, state, reference)
     if image and not postgres.describe_server(change.spec, image):
         return
-    former_image = _read_image(services, state, read(former, IMAGE)) if former else None
+    former_image = _read_image(services, state, image_of(former)) if former else None
     old = postgres.describe_server(former, former_image) if former_image else None
     if old and pull and (not image or image.is_guess):
         with contextlib.suppress(ClientError):
@@ -91,21 +93,23 @@ def _check_service(
         yield Finding(DATABASE, change.short, text).to_warning()
     if not old and not new.has_own_command:
         former, old = _find_former_server(services, state, new)
-    if old and reference != read(former, IMAGE):
+    if old and reference != image_of(former):
         finding = _compare_libraries(change.short, old, new)
         if finding and postgres.inherits_indexes(old, new, [former, change.spec], read_volume):
             yield finding
 
 
-def _find_former_server(services: Services, state: State, new: postgres.Server) -> tuple[Json, postgres.Server | None]:
+def _find_former_server(
+    services: Services, state: State, new: postgres.Server
+) -> tuple[ServiceSpec, postgres.Server | None]:
     """Return the spec and the server of the service that has had this data under another name."""
-    for service in (*state.all_services, *state.departed.values()):
-        places = postgres.locate_mounts(service["Spec"]).values()
+    for spec in [it["Spec"] for it in state.all_services] + [it["Spec"] for it in state.departed.values()]:
+        places = postgres.locate_mounts(spec).values()
         if new.place and any(place and place.volume == new.place.volume for place in places):
-            image = _read_image(services, state, read(service["Spec"], IMAGE))
-            old = postgres.describe_server(service["Spec"], image) if image else None
+            image = _read_image(services, state, image_of(spec))
+            old = postgres.describe_server(spec, image) if image else None
             if old and old.place == new.place and not old.has_own_command:
-                return service["Spec"], old
+                return spec, old
     return {}, None
 
 
@@ -120,10 +124,10 @@ def _compare_libraries(short: str, old: postgres.Server, new: postgres.Server) -
     return Finding(COLLATION, short, text, _REINDEX).to_warning() if text else None
 
 
-def _list_inputs(spec: Json) -> list[object]:
+def _list_inputs(spec: ServiceSpec) -> list[object]:
     """Return the parts of a spec that choose a server and its data."""
-    variables = parse_environment(read(spec, "TaskTemplate.ContainerSpec.Env"))
-    return [read(spec, IMAGE), variables.get("PGDATA"), postgres.locate_mounts(spec)]
+    variables = parse_environment(container_of(spec).get("Env"))
+    return [image_of(spec), variables.get("PGDATA"), postgres.locate_mounts(spec)]
 
 
 def _read_image(services: Services, state: State, reference: str) -> ImageFacts | None:
@@ -153,7 +157,7 @@ def _read_volume(services: Services, state: State, volume: str) -> dict[str, str
             holders = [host["Hostname"] for host in hosts if "Volume" in host]
             if len(holders) != 1:
                 return None if hosts else {}
-            node = client.get(f"/nodes/{holders[0]}")["ID"]
+            node = inspect_node(client, holders[0])["ID"]
         folders = client.get(f"/swarm-agent/v1/nodes/{node}/folders/{volume}", postgres=True).get("Postgres")
     except ApiError:
         return None

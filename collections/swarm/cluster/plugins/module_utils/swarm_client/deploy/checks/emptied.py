@@ -11,6 +11,7 @@ import codecs
 import re
 from collections.abc import Iterator
 
+from ...api.objects import Blob
 from ...resources import blobs, inputs
 from ...resources.inputs import NOWHERE, PROJECT
 from ...resources.origins import Entry, Origin
@@ -112,7 +113,7 @@ def _find_emptied_secrets(desired: Desired, state: State) -> dict[str, str]:
         name, fact = secret["name"], f"{desired.places[f'secrets/{key}']}: the new content is empty, but"
         if secret["external"] or not _is_blank(base64.b64decode(desired.contents[f"secrets/{key}"]).decode("latin-1")):
             continue
-        versions = [it for _number, it in blobs.versions(name, state.blobs["secret"].values(), state.stack)]
+        versions: list[Blob] = [it for _number, it in blobs.versions(name, state.blobs["secret"].values(), state.stack)]
         used = [it for it in versions if blobs.users_of("secret", it, state.services.values())]
         for version in used:
             if all(blobs.compare("secret", version, blank) != blobs.SAME for blank in (EMPTY, b"\n")):

@@ -6,7 +6,6 @@ swarm_client/compose/former_name.py finds those values in the files.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Any
 
 from ...resources.service_values import image_name
 from ...rules.findings import Finding
@@ -44,7 +43,7 @@ def _find_lost_values(desired: Desired, state: State, plan: Plan) -> set[str]:
     return lost | (own - mounted if mounted - own else set())
 
 
-def _list_texts(value: Any, key: str = "") -> Iterator[str]:
+def _list_texts(value: object, key: str = "") -> Iterator[str]:
     if isinstance(value, str):
         yield image_name(value) if key == "Image" else value
     elif isinstance(value, list):

@@ -9,8 +9,8 @@ import posixpath
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 
-from ...api.answers import Json
-from ...resources.patch import read
+from ...api.parts import replicas_of
+from ...api.schema import Node, ServiceSpec
 from ...resources.publications import Publication, list_publications
 from ...resources.stack_successors import is_system_path
 from ...resources.survey import Container, HostSurvey
@@ -43,12 +43,12 @@ def expand_slots(sources: Iterable[str], replicas: int | None) -> set[str]:
     return {SLOT.sub(str(slot), name) for name in sources for slot in (slots if "{{" in name else (1,))}
 
 
-def list_written_volumes(specs: Iterable[Json]) -> set[str]:
+def list_written_volumes(specs: Iterable[ServiceSpec]) -> set[str]:
     """Return the named volumes that these services may write to."""
     names: set[str] = set()
     for spec in specs:
         writable = (it for it in list_mounts(spec) if it.get("Type") == "volume" and not it.get("ReadOnly"))
-        names |= expand_slots((it.get("Source", "") for it in writable), read(spec, "Mode.Replicated.Replicas"))
+        names |= expand_slots((it.get("Source", "") for it in writable), replicas_of(spec))
     return names - {""}
 
 
@@ -63,14 +63,15 @@ def check_hosts(state: State, plan: Plan) -> Iterator[Finding]:
     nodes = {node["ID"]: node for node in state.nodes}
     for whole in state.survey:
         host = _omit_project(whole, state.stack) if moves_project else whole
+        node = nodes.get(host.node_id, {})
         if host.error and (new_ports or new_volumes):
             fact = f"cannot check whether something on {host.hostname} uses the new ports or volumes: {host.error}"
-            is_silent = state.level >= levels.SURVEYS and read(nodes.get(host.node_id), "Status.State") == "ready"
+            is_silent = state.level >= levels.SURVEYS and node.get("Status", {}).get("State") == "ready"
             if is_silent and plan.volumes and not (state.departed or present or moves_project):
                 yield Finding(UNSEEN, host.hostname, fact, "It may run this project with Compose, so try again.")
             else:
                 yield Finding(UNSEEN, host.hostname, fact).to_warning()
-        yield from _check_ports(state.stack, host, nodes.get(host.node_id, {}), new_ports, published)
+        yield from _check_ports(state.stack, host, node, new_ports, published)
         yield from _check_writers(host, state, plan, new_volumes)
         if host.node_id == state.manager:  # other hosts give the overlay's bridge another name
             yield from _check_networks(host, plan)
@@ -98,7 +99,7 @@ def _advise_move(container: Container, stack: str) -> str:
 def _list_new_paths(short: str, state: State, plan: Plan) -> set[str]:
     """Return the paths of the host that a service begins to write to."""
 
-    def list_paths(spec: Json | None) -> set[str]:
+    def list_paths(spec: ServiceSpec | None) -> set[str]:
         writable = (it["Source"] for it in list_mounts(spec) if it.get("Type") == "bind" and not it.get("ReadOnly"))
         return {posixpath.normpath(path) for path in writable if not is_system_path(path)}
 
@@ -108,7 +109,7 @@ def _list_new_paths(short: str, state: State, plan: Plan) -> set[str]:
 
 
 def _check_ports(
-    stack: str, host: HostSurvey, node: Json, new: set[Publication], old: set[Publication]
+    stack: str, host: HostSurvey, node: Node, new: set[Publication], old: set[Publication]
 ) -> Iterator[Finding]:
     holders = [(it.port, f"the program {it.process}" if it.process else "a program", "") for it in host.listeners]
     holders += [(port, _name_container(it), _advise_move(it, stack)) for it in host.containers for port in it.ports]

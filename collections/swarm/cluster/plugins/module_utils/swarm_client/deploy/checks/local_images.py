@@ -9,10 +9,10 @@ from collections.abc import Iterator
 from dataclasses import replace
 from datetime import datetime
 
-from ...api.answers import Json
+from ...api.parts import image_of
+from ...api.schema import HostImage
 from ...resources.image_copies import describe_silence, list_image_hosts
-from ...resources.patch import read
-from ...resources.service import IMAGE, Services
+from ...resources.service import Services
 from ...resources.service_values import image_name
 from ...rules.findings import Finding, Kind, Severity
 from ...rules.remedies import Action
@@ -34,7 +34,7 @@ def check_local_images(services: Services, desired: Desired, state: State) -> It
 
 
 def _check_image(services: Services, state: State, short: str) -> Iterator[Finding]:
-    image, running = state.images[short].reference, read(state.find_spec(short), IMAGE) or ""
+    image, running = state.images[short].reference, image_of(state.find_spec(short))
     name, client = image_name(image), services.client_for(image)
     copies = state.image_hosts.get(image) or list_image_hosts(client, image)
     namesakes = list_image_hosts(client, name)
@@ -55,14 +55,14 @@ def _check_image(services: Services, state: State, short: str) -> Iterator[Findi
         yield Finding(UNCERTAIN_IMAGE, name, fact, f"{load}.")
 
 
-def _collect_local_ids(copies: list[Json], manager: str) -> set[str]:
+def _collect_local_ids(copies: list[HostImage], manager: str) -> set[str]:
     """Return the id that a name has on this manager, or else its ids on the other hosts."""
     present = [copy for copy in copies if copy.get("ID")]
     own = [copy for copy in present if copy.get("NodeID") == manager]
     return {copy["ID"] for copy in own or present}
 
 
-def _find_newer(candidates: list[Json], copies: list[Json]) -> Json | None:
+def _find_newer(candidates: list[HostImage], copies: list[HostImage]) -> HostImage | None:
     """Return a candidate that was built after the image of `copies`. An older agent reports no times."""
     built = next((datetime.fromisoformat(copy["Created"]) for copy in copies if copy.get("Created")), None)
     dated = (it for it in candidates if it.get("Created"))

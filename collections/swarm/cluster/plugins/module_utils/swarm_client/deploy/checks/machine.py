@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 
-from ...api.answers import Json
+from ...api.schema import KeptService
 from ...resources import inputs, repositories
 from ...resources.inputs import CHECKOUT, ENVIRONMENT, NOWHERE, OPTION, PROJECT, STORED
 from ...resources.origins import Entry, Origin
@@ -37,7 +37,7 @@ MOST_CHECKOUTS = 20
 _REACH = ("label swarm.http.", "label swarm.publish.", "ports")
 """The parts that decide who reaches a service."""
 _PLACES = {CHECKOUT: "outside of git", ENVIRONMENT: "its environment", OPTION: "--env-file"}
-ReadKept = Callable[[Entry], dict[str, Json]]
+ReadKept = Callable[[Entry], dict[str, KeptService]]
 """Returns the services of a kept deployment, by name."""
 
 
@@ -178,7 +178,7 @@ def _is_foreign(difference: Difference, origin: Origin) -> bool:
     return bool(difference.before) and difference.now == CHECKOUT and not _has_agreed(origin, difference.entry)
 
 
-def _was_changed_by_hand(difference: Difference, state: State, plan: Plan, kept: dict[str, Json]) -> bool:
+def _was_changed_by_hand(difference: Difference, state: State, plan: Plan, kept: dict[str, KeptService]) -> bool:
     """Return whether the plan only restores what the last deployment gave, as after `swarm scale`."""
     change = plan.services[difference.service]
     if change.name not in kept or not change.current or difference.entry.id != state.history[-1].id:
@@ -194,7 +194,7 @@ def _compare_values(
     """Yield each input that differs, with all the parts that it changes."""
     places: dict[Finding, list[str]] = {}
     emptied = {it.subject for it in plan.findings if it.kind is EMPTIED and it.stops}
-    kept: dict[str, Json] = {}
+    kept: dict[str, KeptService] = {}
     for difference in Comparison(desired, origin, state, plan).find_differences():
         is_told = inputs.name_subject(difference.name) in emptied
         if is_told or not (reason := _explain_difference(difference, origin)):

@@ -11,7 +11,8 @@ from collections.abc import Iterator
 from itertools import product
 
 from ...api.answers import Json
-from ...resources.patch import labels_of, read
+from ...api.parts import labels_of, template_of, volume_options_of
+from ...api.schema import NetworkResource, ServiceSpec
 from ...resources.stack import NAMESPACE
 from ...resources.stack_successors import is_system_path
 from ...rules.findings import Finding, Kind, Severity
@@ -57,7 +58,7 @@ def check_restored_names(state: State, plan: Plan) -> Iterator[Finding]:
                     yield Finding(ALIAS, f"{name}:{min(shared)}", text).to_warning()
 
 
-def _list_other_services(state: State) -> list[Json]:
+def _list_other_services(state: State) -> list[ServiceSpec]:
     return [
         service["Spec"]
         for service in state.all_services
@@ -82,7 +83,7 @@ def find_unchecked_paths(desired: Desired, state: State, plan: Plan) -> Iterator
 
 
 def _check_network(
-    entry: Json, specs: dict[str, Json], others: list[Json], desired: Desired, state: State
+    entry: Json, specs: dict[str, ServiceSpec], others: list[ServiceSpec], desired: Desired, state: State
 ) -> Iterator[Finding]:
     name, network = entry["name"], state.networks[entry["name"]]
     owner = labels_of(network).get(NAMESPACE, desired.name)
@@ -111,12 +112,14 @@ def _check_network(
             yield Finding(ALIAS, f"{name}:{min(shared)}", desired.prefix_place(short, "Networks", text)).to_warning()
 
 
-def _read_aliases(spec: Json | None, network: Json) -> set[str]:
-    joined = [it for it in read(spec, "TaskTemplate.Networks") or [] if it.get("Target") == network["Id"]]
+def _read_aliases(spec: ServiceSpec | None, network: NetworkResource) -> set[str]:
+    joined = [it for it in template_of(spec).get("Networks") or [] if it.get("Target") == network["Id"]]
     return {alias for it in joined for alias in it.get("Aliases") or []}
 
 
-def _check_paths(short: str, spec: Json, others: list[Json], desired: Desired, state: State) -> Iterator[Finding]:
+def _check_paths(
+    short: str, spec: ServiceSpec, others: list[ServiceSpec], desired: Desired, state: State
+) -> Iterator[Finding]:
     """Refuse or warn if a service writes to the same path as a service of another stack.
 
     Different programs often share a folder on purpose, so they get one warning. A service of the same name is most
@@ -138,16 +141,16 @@ def _check_paths(short: str, spec: Json, others: list[Json], desired: Desired, s
                 yield Finding(PATH, path, fact).to_warning()
 
 
-def _list_writable_paths(spec: Json | None) -> set[tuple[str, str, str]]:
+def _list_writable_paths(spec: ServiceSpec | None) -> set[tuple[str, str, str]]:
     """Return the server, path and target of each writable mount of a path. The server is "" for the task's host."""
     found = set()
     for mount in (it for it in list_mounts(spec) if not it.get("ReadOnly")):
-        options = read(mount, "VolumeOptions.DriverConfig.Options") or {}
+        options = (volume_options_of(mount).get("DriverConfig") or {}).get("Options") or {}
         path = mount.get("Source", "") if mount.get("Type") == "bind" else options.get("device", "")
         if "/" not in path or is_system_path(path) or "{{" in path:
             continue
         addresses = [word for word in options.get("o", "").split(",") if word.startswith("addr=")]
         server = "".join(addresses) or ("" if path.startswith("/") and not path.startswith("//") else path)
-        subpath = read(mount, "VolumeOptions.Subpath") or ""
+        subpath = volume_options_of(mount).get("Subpath") or ""
         found.add((server, os.path.normpath(os.path.join(path, subpath)), mount["Target"].rstrip("/")))
     return found

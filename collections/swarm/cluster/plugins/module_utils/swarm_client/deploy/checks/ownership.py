@@ -6,12 +6,14 @@ import re
 from collections.abc import Iterator
 
 from ...api.answers import Json
+from ...api.parts import labels_of
+from ...api.schema import KeptService, Mount, Service
 from ...resources import repositories, volumes
 from ...resources.origins import Origin
-from ...resources.patch import labels_of, read
 from ...resources.stack import NAMESPACE
 from ...rules.findings import Finding, Kind, Severity
 from ..changes import INVALID
+from ..data.project_folders import read_mount_labels
 from ..desired import Desired
 from ..state import SLOT, State, list_mounts
 
@@ -90,13 +92,13 @@ def _check_volume(short: str, name: str, desired: Desired, state: State, uses_ke
         yield Finding(VOLUME, name, fact, advice)
 
 
-def _find_mounts(service: Json, name: str) -> list[Json]:
+def _find_mounts(service: Service | KeptService, name: str) -> list[Mount]:
     return [it for it in list_mounts(service["Spec"]) if SLOT.sub("1", it.get("Source", "")) == SLOT.sub("1", name)]
 
 
-def _find_defining_stacks(service: Json, name: str) -> set[str]:
+def _find_defining_stacks(service: Service | KeptService, name: str) -> set[str]:
     """Return the stack of a service that mounts the volume, unless the volume is external to it."""
-    labels = [read(mount, "VolumeOptions.Labels") or {} for mount in _find_mounts(service, name)]
+    labels = map(read_mount_labels, _find_mounts(service, name))
     return {it[NAMESPACE] for it in labels if it.get(NAMESPACE)}
 
 
@@ -105,6 +107,6 @@ def _find_owner(name: str, state: State) -> str:
     first = SLOT.sub("1", name)
     creator = next((it.get("Stack") for it in state.volumes if it["Name"] == first), state.volume_stacks.get(name))
     if creator:
-        return str(creator)
+        return creator
     services = sorted(state.all_services, key=lambda it: it.get("CreatedAt", ""))
     return next((stack for service in services for stack in _find_defining_stacks(service, name)), state.stack)

@@ -5,11 +5,15 @@ from __future__ import annotations
 import base64
 import json
 import re
+from collections.abc import Mapping
 
 from ...api.answers import Json
+from ...api.parts import container_of, file_name_of, labels_of, ports_of, volume_options_of
+from ...api.schema import ServiceSpec
 from ...resources import blobs
-from ...resources.patch import labels_of, read
+from ...resources.patch import read
 from ..changes import CreateBlob, DeclareService, Plan
+from ..data.project_folders import PATH, read_mount_labels
 from ..desired import parse_environment
 from ..state import State, list_mounts
 
@@ -74,49 +78,52 @@ def read_other_services(state: State, names: set[str]) -> list[Parts]:
 
 
 def _read_configs(state: State) -> dict[str, bytes]:
-    return {name: base64.b64decode(read(it, "Spec.Data") or "") for name, it in state.blobs["config"].items()}
+    return {name: base64.b64decode(it["Spec"].get("Data", "")) for name, it in state.blobs["config"].items()}
 
 
-def _spell_rest(spec: Json) -> str:
-    def drop_parts(fields: Json, prefix: str) -> Json:
+def _spell_rest(spec: ServiceSpec) -> str:
+    def drop_parts(fields: Mapping[str, object], prefix: str) -> Json:
         kept = {key: it for key, it in fields.items() if prefix + key not in _NOT_IN_REST}
         return {key: drop_parts(it, f"{prefix}{key}.") if isinstance(it, dict) else it for key, it in kept.items()}
 
-    options = ("ReadOnly", "TmpfsOptions", "VolumeOptions.DriverConfig", "VolumeOptions.Subpath")
-    mounts = [[read(mount, option) for option in options] for mount in list_mounts(spec)]
-    secrets = [blobs.strip_version(it["SecretName"]) for it in read(spec, f"{_CONTAINER}.Secrets") or []]
+    options = [(mount, volume_options_of(mount)) for mount in list_mounts(spec)]
+    mounts = [
+        [it.get("ReadOnly"), it.get("TmpfsOptions"), volume.get("DriverConfig"), volume.get("Subpath")]
+        for it, volume in options
+    ]
+    secrets = [blobs.strip_version(it["SecretName"]) for it in container_of(spec).get("Secrets") or []]
     return _spell_value([drop_parts(spec, ""), mounts, secrets])
 
 
-def read_settings(spec: Json) -> Parts:
+def read_settings(spec: ServiceSpec) -> Parts:
     """Return the parts of a spec, without its secrets and configs."""
-    labels = {**labels_of(spec), **(read(spec, f"{_CONTAINER}.Labels") or {})}
+    labels = {**labels_of(spec), **(container_of(spec).get("Labels") or {})}
     parts = {key: _spell_value(read(spec, field)) for key, field in FIELDS.items()}
     parts |= {REST: _spell_rest(spec), WHOLE: _spell_value(spec)}
     parts["image"] = parts["build"].partition("@")[0]
     addresses = [labels.get(f"swarm.publish.{name}") for name in ("ports", "addresses")]
-    parts["ports"] = _spell_value([read(spec, "EndpointSpec.Ports"), *addresses])
+    parts["ports"] = _spell_value([ports_of(spec), *addresses])
     parts |= {f"label {name}": text for name, text in labels.items()}
-    parts |= {f"variable {name}": value for name, value in parse_environment(read(spec, f"{_CONTAINER}.Env")).items()}
+    parts |= {f"variable {name}": value for name, value in parse_environment(container_of(spec).get("Env")).items()}
     for mount in list_mounts(spec):
-        folder = (read(mount, "VolumeOptions.Labels") or {}).get("swarm.volumes.path")
+        folder = read_mount_labels(mount).get(PATH)
         parts[f"mount at {mount['Target']}"] = folder or mount.get("Source", "")
     return parts
 
 
-def _read_blobs(spec: Json, configs: dict[str, bytes]) -> Parts:
+def _read_blobs(spec: ServiceSpec, configs: dict[str, bytes]) -> Parts:
     """Return the content of each config, and the version of each secret."""
     labels = labels_of(spec)
-    secrets = [it["SecretName"] for it in read(spec, f"{_CONTAINER}.Secrets") or []]
+    secrets = [it["SecretName"] for it in container_of(spec).get("Secrets") or []]
     for label in blobs.list_naming_labels("secret", labels):
         secrets += map(str.strip, labels[label].split(","))
     parts = {f"secret {blobs.strip_version(name)}": name for name in secrets}
     for name in (labels[label] for label in blobs.list_naming_labels("config", labels)):
         parts[f"config {blobs.strip_version(name)}"] = configs.get(name, b"").decode(errors="surrogateescape")
-    for entry in read(spec, f"{_CONTAINER}.Configs") or []:
+    for entry in container_of(spec).get("Configs") or []:
         content = configs.get(entry["ConfigName"], b"").decode(errors="surrogateescape")
         config = blobs.strip_version(entry["ConfigName"])
-        parts[f"config {config}"] = parts[f"file {read(entry, 'File.Name')}"] = content
+        parts[f"config {config}"] = parts[f"file {file_name_of(entry)}"] = content
     return parts
 
 

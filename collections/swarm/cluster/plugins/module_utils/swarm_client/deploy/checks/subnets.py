@@ -12,8 +12,8 @@ from ipaddress import IPv4Network
 from typing import NamedTuple
 from urllib.parse import quote
 
-from ...api.answers import Json
-from ...resources.patch import read
+from ...api.parts import container_of, file_name_of, volume_options_of
+from ...api.schema import ServiceSpec
 from ...rules.address_ranges import decode_text, find_ranges
 from ...rules.findings import Finding, Kind, Severity
 from ...rules.subnets import WIDEST
@@ -32,7 +32,6 @@ SUBNET = Kind(
 )
 _DOCKER_POOLS = tuple(f"172.{number}.0.0/16" for number in range(17, 31))
 """Docker goes on with 172.31.0.0/16 and 192.168.0.0/16, but those are more often the network of AWS or of a LAN."""
-_CONTAINER = "TaskTemplate.ContainerSpec"
 
 
 class _Text(NamedTuple):
@@ -88,7 +87,7 @@ def _list_networks(desired: Desired, state: State) -> dict[str, _Network]:
     """Return the stack's networks by name."""
     found = {}
     for network in desired.networks.values():
-        configs = read(state.networks.get(network["name"]), "IPAM.Config") or ()
+        configs = state.networks.get(network["name"], {}).get("IPAM", {}).get("Config") or ()
         present = _parse_ranges(it.get("Subnet") or "" for it in configs)
         stated = _parse_ranges(it["subnet"] or "" for it in network.get("subnets", ()))
         fixed, pools = present if network["external"] else stated, _parse_ranges(state.pools)
@@ -107,31 +106,35 @@ def _describe_text(short: str, text: _Text, lost: list[str], missing: list[str])
     return Finding(SUBNET, text.subject, fact, remedy)
 
 
-def _list_settings(short: str, spec: Json, before: Json | None) -> Iterator[_Text]:
-    old = parse_environment(read(before, f"{_CONTAINER}.Env"))
-    for name, value in parse_environment(read(spec, f"{_CONTAINER}.Env")).items():
+def _list_settings(short: str, spec: ServiceSpec, before: ServiceSpec | None) -> Iterator[_Text]:
+    container, former = container_of(spec), container_of(before)
+    old = parse_environment(former.get("Env"))
+    for name, value in parse_environment(container.get("Env")).items():
         if old.get(name) != value:
             yield _Text(f"{short}.{name}", f"the variable {name}", find_ranges(value))
-    for name, value in (read(spec, f"{_CONTAINER}.Labels") or {}).items():
-        if (read(before, f"{_CONTAINER}.Labels") or {}).get(name) != value:
+    for name, value in (container.get("Labels") or {}).items():
+        if (former.get("Labels") or {}).get(name) != value:
             yield _Text(f"{short}.{name}", f"the label {name}", find_ranges(value))
-    if (words := read(spec, f"{_CONTAINER}.Args")) and words != read(before, f"{_CONTAINER}.Args"):
+    if (words := container.get("Args")) and words != former.get("Args"):
         yield _Text(f"{short}.command", "the command", find_ranges("\n".join(words)))
 
 
-def _list_files(short: str, spec: Json, new_blobs: dict[tuple[str, str], bytes]) -> Iterator[_Text]:
-    for kind, folder in (("secret", "/run/secrets"), ("config", "/")):
-        for entry in read(spec, f"{_CONTAINER}.{kind.capitalize()}s") or ():
-            if data := new_blobs.get((kind, entry[f"{kind.capitalize()}Name"])):
-                path = posixpath.join(folder, read(entry, "File.Name") or "")
-                yield _Text(f"{short}:{path}", f"the file {path}", find_ranges(decode_text(data)))
+def _list_files(short: str, spec: ServiceSpec, new_blobs: dict[tuple[str, str], bytes]) -> Iterator[_Text]:
+    secrets = [("secret", it["SecretName"], file_name_of(it)) for it in container_of(spec).get("Secrets") or ()]
+    configs = [("config", it["ConfigName"], file_name_of(it)) for it in container_of(spec).get("Configs") or ()]
+    for kind, name, file in (*secrets, *configs):
+        if data := new_blobs.get((kind, name)):
+            path = posixpath.join("/run/secrets" if kind == "secret" else "/", file)
+            yield _Text(f"{short}:{path}", f"the file {path}", find_ranges(decode_text(data)))
 
 
-def _list_folder_files(short: str, spec: Json, before: Json | None, desired: Desired, state: State) -> Iterator[_Text]:
+def _list_folder_files(
+    short: str, spec: ServiceSpec, before: ServiceSpec | None, desired: Desired, state: State
+) -> Iterator[_Text]:
     """Yield the files of a folder that is new to the service. Only a merged folder tells which files change later."""
     known = {read_mount_labels(it).get(PATH) for it in list_mounts(before)}
     for mount in list_mounts(spec):
-        folder, part = read_mount_labels(mount).get(PATH, ""), read(mount, "VolumeOptions.Subpath") or "."
+        folder, part = read_mount_labels(mount).get(PATH, ""), volume_options_of(mount).get("Subpath") or "."
         changed = state.volume_files.get(mount.get("Source", ""), VolumeFiles()).changed
         for path, ranges in desired.folder_ranges.get(folder, {}).items():
             inside = posixpath.relpath(path, part)

@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from pathlib import PurePosixPath
 from urllib.parse import unquote
 
+from ...api.parts import spec_of
 from ...resources import inputs
 from ...resources.origins import Entry, Origin, Revision
 from ...rules.findings import Finding, Kind, Severity
@@ -32,7 +33,8 @@ def check_deployment(desired: Desired, state: State, origin: Origin) -> Iterator
     """Yield each merged folder that loses files which may exist nowhere else. A preview has only copies."""
     if desired.preview:
         return
-    merged = collect_wanted_versions([service["Spec"] for service in (state.departed | state.services).values()])
+    departed = [it["Spec"] for name, it in state.departed.items() if name not in state.services]
+    merged = collect_wanted_versions([*map(spec_of, state.services.values()), *departed])
     for folder in desired.folders:
         volume, path = folder["volume"], folder["path"]
         if not (files := state.volume_files.get(volume)):

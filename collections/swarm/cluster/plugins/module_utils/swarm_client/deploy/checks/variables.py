@@ -8,7 +8,8 @@ from dataclasses import replace
 from typing import Any
 
 from ...api.answers import Json
-from ...resources.patch import read
+from ...api.parts import container_of, file_name_of, spec_of
+from ...api.schema import ServiceSpec
 from ...resources.stack_variables import Variables
 from ...rules.findings import Finding, Kind, Severity
 from ..changes import DeclareService, Plan
@@ -25,7 +26,6 @@ OLD_VALUE = Kind(
 HIDDEN, HIDDEN_NEW = "(hidden)", "(hidden, new)"
 SHORTEST = 4
 """A shorter value would be found in any text."""
-_CONTAINER = "TaskTemplate.ContainerSpec"
 _COMMANDS = ("command", "args", "healthcheck.test")
 _NAMING = ("image", "mode", "publish", "mounts", "networks", "secrets", "configs", "placement.constraints")
 """The options that name things of the cluster. Nobody can judge a plan without them."""
@@ -41,8 +41,8 @@ def review_variables(desired: Desired, plan: Plan) -> None:
         hide_values(plan, facts["confidential"])
 
 
-def _read_environment(spec: Json) -> dict[str, str]:
-    return parse_environment(read(spec, f"{_CONTAINER}.Env"))
+def _read_environment(spec: ServiceSpec) -> dict[str, str]:
+    return parse_environment(container_of(spec).get("Env"))
 
 
 def hide_values(plan: Plan, values: Mapping[str, str]) -> None:
@@ -108,7 +108,7 @@ def review_rollback(plan: Plan, variables: Variables) -> None:
     long_ones = {name: value for name, value in stored.items() if len(value) >= SHORTEST}
     outdated: set[str] = set()
     for short, change in plan.services.items():
-        present = read(change.current, "Spec") or {}
+        present = spec_of(change.current)
         now, then = _read_environment(present), _read_environment(change.spec)
         names = [name for name, value in then.items() if now.get(name) != value]
         if back := ", ".join([*names, *(f"secret {name}" for name in _list_changed_secrets(change))]):
@@ -129,6 +129,6 @@ def review_rollback(plan: Plan, variables: Variables) -> None:
 
 def _list_changed_secrets(change: DeclareService) -> list[str]:
     """Return the file names of the secrets that the service gets in another version."""
-    present = {it["SecretID"] for it in read(change.current, f"Spec.{_CONTAINER}.Secrets") or []}
-    wanted = read(change.spec, f"{_CONTAINER}.Secrets") or []
-    return [read(it, "File.Name") or it["SecretName"] for it in wanted if it["SecretID"] not in present]
+    present = {it["SecretID"] for it in container_of(spec_of(change.current)).get("Secrets") or []}
+    wanted = container_of(change.spec).get("Secrets") or []
+    return [file_name_of(it) or it["SecretName"] for it in wanted if it["SecretID"] not in present]

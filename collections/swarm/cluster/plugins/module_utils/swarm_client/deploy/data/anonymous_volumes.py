@@ -6,7 +6,8 @@ import re
 
 from ...api.answers import Json
 from ...api.client import Client
-from ...resources.patch import labels_of
+from ...api.parts import labels_of
+from ...api.schema import Service, Task
 from ...rules.folders import clean_path, is_scratch
 from .writes import list_task_mounts
 
@@ -16,7 +17,7 @@ def is_anonymous(mount: Json) -> bool:
     return bool(re.fullmatch(r"[0-9a-f]{64}", mount.get("Name", "")))
 
 
-def list_anonymous_folders(client: Client, service: Json, task: Json) -> list[str]:
+def list_anonymous_folders(client: Client, service: Service, task: Task) -> list[str]:
     """Return the paths of a running task's writable anonymous volumes, except scratch folders. Raises ClientError."""
     named = {clean_path(it["Target"]) for it in list_task_mounts(task["Spec"]) if it.get("Source")}  # or content
     found = []

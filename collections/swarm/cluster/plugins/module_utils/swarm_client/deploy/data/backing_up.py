@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from ...api.answers import Json
 from ...api.client import Client
 from ...api.errors import ClientError
 from ...api.failover import write_once
 from ...api.polling import poll
+from ...api.schema import Backups, DeploymentBackup, Snapshot
 from ...resources import volumes
 from ...resources.backup_jobs import Jobs, Started
 from ...resources.history import Recorder
@@ -21,7 +21,7 @@ class BackupMaker:
     """Appends each backup to `made`, as the history has it. `timeout` limits the wait for its start; the cluster
     limits a backup that runs."""
 
-    def __init__(self, client: Client, recorder: Recorder, timeout: float, made: list[Json]) -> None:
+    def __init__(self, client: Client, recorder: Recorder, timeout: float, made: list[DeploymentBackup]) -> None:
         self._client, self._recorder, self._timeout, self._made = client, recorder, timeout, made
 
     def make_backups(self, change: BackUp, tell: Callable[[str], None]) -> None:
@@ -59,26 +59,29 @@ class BackupMaker:
         started: Started = write_once(lambda: self._start_backup(name, change.repository, tell), find_started)
         return started
 
+    def _read_backups(self, name: str) -> Backups:
+        return self._client.find(volumes.make_volume_path(name, "backups")) or Backups()
+
     def _list_jobs(self, name: str) -> set[str]:
         """Return the ids of a volume's running and recent backup jobs."""
-        found = self._client.find(volumes.make_volume_path(name, "backups")) or {}
+        found = self._read_backups(name)
         ended = {outcome["Job"] for outcome in found.get("Outcomes", ()) if outcome["Action"] == "backup"}
         running = found.get("Job") or {}
         return ended | {running["ID"]} if running.get("Action") == "backup" else ended
 
     def _start_backup(self, name: str, repository: str, tell: Callable[[str], None]) -> Started:
         """Start the backup once the leader has seen the service's volume and its new `repository`, if it has one."""
-        path, wanted = volumes.make_volume_path(name, "backups"), f"{repository.strip().rstrip('/')}/{name}"
+        wanted = f"{repository.strip().rstrip('/')}/{name}"
         obstacle = "the cluster has not applied its backup labels"
         for _waited in poll(self._timeout, POLL):
-            if not repository or (self._client.find(path) or {}).get("Repository") == wanted:
+            if not repository or self._read_backups(name).get("Repository") == wanted:
                 return Jobs(self._client, self._timeout, lambda line: tell(f"backup of {name}: {line}")).start(
                     name, "backups", {}
                 )
             tell(f"waiting to back up {name}: {obstacle}")
         raise ClientError(f"the backup has not started after {self._timeout} s: {obstacle}")
 
-    def _await_backup(self, name: str, job: str, tell: Callable[[str], None]) -> Json:
+    def _await_backup(self, name: str, job: str, tell: Callable[[str], None]) -> Snapshot:
         tell(f"backing up {name}")
         outcome = Jobs(self._client, tell=lambda line: tell(f"backing up {line}")).await_outcome(name, job)
         if outcome.error or outcome.snapshot is None:

@@ -8,10 +8,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 
-from ...api.answers import Json
+from ...api.parts import labels_of, replicas_of, spec_of
+from ...api.schema import DeploymentBackup, KeptService, ServiceSpec, VolumeInfo
 from ...resources.blobs import BACKUP_PASSWORD
 from ...resources.origins import Entry
-from ...resources.patch import labels_of, read
 from ...rules import keep_rules, levels
 from ...rules.findings import Finding, Kind, Severity
 from ...rules.words import format_stamp
@@ -70,7 +70,7 @@ def add_backups(backups: list[BackUp], plan: Plan) -> None:
         plan.changes.insert(plan.changes.index(first), backup)
 
 
-def check_backup_labels(before: Json | None, spec: Json, level: int) -> Iterator[Finding]:
+def check_backup_labels(before: ServiceSpec | None, spec: ServiceSpec, level: int) -> Iterator[Finding]:
     """Yield a warning if the service's new spec has another backup password, or keeps fewer backups."""
     old_labels, new_labels = labels_of(before or {}), labels_of(spec)
     old_password, new_password = old_labels.get(BACKUP_PASSWORD), new_labels.get(BACKUP_PASSWORD)
@@ -103,10 +103,11 @@ def _split_list(text: str) -> list[str]:
 
 def _starts_tasks(change: DeclareService) -> bool:
     """Return whether a change starts new tasks. New labels alone do not."""
-    return any(read(change.spec, part) != read(change.current, f"Spec.{part}") for part in ("TaskTemplate", "Mode"))
+    old, new = spec_of(change.current), change.spec
+    return old.get("TaskTemplate") != new.get("TaskTemplate") or old.get("Mode") != new.get("Mode")
 
 
-def _list_volumes_with_data(short: str, spec: Json, state: State, plan: Plan, is_first: bool) -> tuple[str, ...]:
+def _list_volumes_with_data(short: str, spec: ServiceSpec, state: State, plan: Plan, is_first: bool) -> tuple[str, ...]:
     """Return the service's volumes that its backups cover, unless they are about to begin empty."""
     managed = {volume["Name"] for volume in state.volumes}
     names = list(dict.fromkeys(list_covered(spec)))
@@ -115,7 +116,7 @@ def _list_volumes_with_data(short: str, spec: Json, state: State, plan: Plan, is
     return tuple(name for name in names if name in managed | state.unmanaged_data)
 
 
-def list_covered(spec: Json) -> Iterator[str]:
+def list_covered(spec: ServiceSpec) -> Iterator[str]:
     """Yield the names of the volumes that the service's backups would cover."""
     labels = labels_of(spec)
     mounts = [it for it in list_mounts(spec) if it.get("Type") == "volume" and it.get("Source")]
@@ -123,7 +124,7 @@ def list_covered(spec: Json) -> Iterator[str]:
         mounts = [it for it in mounts if it["Target"] in targets]
     elif COMMAND in labels:
         mounts = [it for it in mounts if FOLDER not in read_mount_labels(it)] or mounts
-    for slot in range(1, (read(spec, "Mode.Replicated.Replicas") or 1) + 1):
+    for slot in range(1, (replicas_of(spec) or 1) + 1):
         yield from (SLOT.sub(str(slot), SERVICE_NAME.sub(spec["Name"], it["Source"])) for it in mounts)
 
 
@@ -141,27 +142,27 @@ def reject_stack_file_backups(desired: Desired) -> list[Finding]:
     return [Finding(INVALID, short, f"service {desired.to_full_name(short)}: {text}") for short in labelled]
 
 
-def list_finished_backups(entry: Entry) -> list[Json]:
+def list_finished_backups(entry: Entry) -> list[DeploymentBackup]:
     """Return the finished backups of a history's entry."""
     return [it for it in entry.backups if it.get("Snapshot")]
 
 
-def describe_backup(backup: Json) -> str:
+def describe_backup(backup: DeploymentBackup) -> str:
     """Describe a finished backup for use in a sentence."""
     kind = "dump" if backup["Snapshot"]["Dump"] else "backup"
     return f"{kind} {backup['Snapshot']['ID'][:ID]} of volume {backup['Volume']}"
 
 
 def advise_data_restore(
-    history: list[Entry], number: int, volumes: Sequence[Json], services: Mapping[str, Json], level: int
+    history: list[Entry], number: int, volumes: Sequence[VolumeInfo], services: Mapping[str, KeptService], level: int
 ) -> list[str]:
     """Explain how to get the data that deployment `number` has left: each volume's first backup after it. `volumes` are
     the managed ones, and `services` those after the rollback, by name."""
-    first: dict[str, tuple[Entry, Json]] = {}
+    first: dict[str, tuple[Entry, DeploymentBackup]] = {}
     for entry in (it for it in history if it.number > number):
         for backup in list_finished_backups(entry):
             first.setdefault(backup["Volume"], (entry, backup))
-    together: dict[str, list[tuple[Entry, Json]]] = {}
+    together: dict[str, list[tuple[Entry, DeploymentBackup]]] = {}
     for entry, backup in first.values():
         together.setdefault(backup["Snapshot"].get("Job") or backup["Volume"], []).append((entry, backup))
     lines = []
@@ -182,7 +183,7 @@ def has_restored_data(history: list[Entry], volumes: Sequence[Json]) -> bool:
 
 
 def _list_restore_steps(
-    backups: list[Json], volumes: Sequence[Json], services: Mapping[str, Json], level: int
+    backups: list[DeploymentBackup], volumes: Sequence[VolumeInfo], services: Mapping[str, KeptService], level: int
 ) -> list[str]:
     """Explain how to restore one job's backups. Without --together, several volumes need their services stopped."""
     aim = "To return to that data and give up all later changes"
@@ -195,7 +196,7 @@ def _list_restore_steps(
         return [f"{aim}, run `swarm volume restore {arguments[0]} --together`."]
     names = {it["Volume"] for it in backups}
     users = sorted({user for it in volumes if it["Name"] in names for user in it["Services"]})
-    replicas = {user: read(services.get(user), "Spec.Mode.Replicated.Replicas") for user in users}
+    replicas = {user: replicas_of(services.get(user, {}).get("Spec")) for user in users}
     steps = [
         *(f"{_SCALE} {user}=0" for user, count in replicas.items() if count),
         *(f"swarm volume restore {it}" for it in arguments),

@@ -11,7 +11,9 @@ from dataclasses import replace
 from ...api.answers import Json
 from ...api.client import Client
 from ...api.errors import ApiError, ClientError, Kind
-from ...resources.patch import labels_of
+from ...api.objects import list_services, list_tasks
+from ...api.parts import labels_of
+from ...api.schema import FolderState, Service, VolumeInfo
 from ...resources.volumes import list_managed_volumes
 from ...rules import levels
 from ...rules.folders import SCRATCH, is_in_scratch
@@ -54,16 +56,16 @@ def find_host(volume: str, state: State) -> str:
         for task in writes.list_running_tasks(state)
         for it in writes.list_task_mounts(task["Spec"])
     }
-    return str(owner or used.get(volume, ""))
+    return owner or used.get(volume, "")
 
 
 def _query_volume(
     client: Client, volume: str, state: State, listing: Json | None = None, **query: object
-) -> Json | None:
+) -> FolderState | None:
     """Return the host's answer about a volume, or None if no host has it. With a listing, it includes conflicts."""
     if not (node := find_host(volume, state)) or state.level < levels.MERGED_FOLDERS:
         return None
-    record = next((it for it in state.volumes if it["Name"] == volume), {})
+    record = next((it for it in state.volumes if it["Name"] == volume), VolumeInfo())
     host = record.get("Hostname", "its host")
     lost = record.get("Hostname") or node
     silent = ClientError(f"{host} does not answer. Wait for it, or if it is lost, run `swarm volume recover {lost}`.")
@@ -71,7 +73,8 @@ def _query_volume(
         raise silent
     path = _make_node_path(node, f"folders/{volume}")
     try:
-        return dict(client.get(path, **query) if listing is None else client.post(path, listing))
+        answer: FolderState = client.get(path, **query) if listing is None else client.post(path, listing)
+        return answer
     except ApiError as error:
         if error.kind == Kind.NODE_UNAVAILABLE:
             raise silent from None
@@ -80,7 +83,7 @@ def _query_volume(
         return None
 
 
-def _parse_files(answer: Json) -> VolumeFiles:
+def _parse_files(answer: FolderState) -> VolumeFiles:
     return VolumeFiles(parse_files_version(answer["Files"]), answer["Revision"], answer["Conflicts"])
 
 
@@ -162,7 +165,7 @@ def _preview_takeover(client: Client, folder: ProjectFolder, donor: Donor) -> Vo
     return replace(merges.parse_preview(answer, folder), donor=donor)
 
 
-def check_merged_files(client: Client, stack: str, services: Iterable[Json]) -> list[str]:
+def check_merged_files(client: Client, stack: str, services: Iterable[Service]) -> list[str]:
     """Return a message for each volume that lacks the services' files after a rollout."""
     if not (wanted := merges.collect_wanted_versions([service["Spec"] for service in services])):
         return []
@@ -170,7 +173,7 @@ def check_merged_files(client: Client, stack: str, services: Iterable[Json]) -> 
         stack,
         levels.MERGED_FOLDERS,
         volumes=list_managed_volumes(client),
-        tasks=client.get("/tasks", filters=make_stack_filter(stack)),
+        tasks=list_tasks(client, filters=make_stack_filter(stack)),
     )
     return list(
         merges.describe_missing_files(wanted, replace(state, volume_files=read_volume_files(client, state, wanted)))
@@ -197,11 +200,9 @@ def describe_folder_versions(client: Client, desired: Desired, before: State) ->
 def describe_drain_losses(client: Client, node: str) -> list[str]:
     """Describe the files in tasks' content that a drain of this node would delete."""
     tasks = [
-        it
-        for it in client.get("/tasks", filters={"node": {node: True}})
-        if writes.list_writable_content(it.get("Spec"))
+        it for it in list_tasks(client, filters={"node": {node: True}}) if writes.list_writable_content(it.get("Spec"))
     ]
-    services = {it["ID"]: it for it in client.get("/services")} if tasks else {}
+    services = {it["ID"]: it for it in list_services(client)} if tasks else {}
     written = read_written_files(client, State("", all_services=[*services.values()], tasks=tasks), {})
     by_service = {
         it["Spec"]["Name"]: [task for task in tasks if task["ServiceID"] == it["ID"]] for it in services.values()

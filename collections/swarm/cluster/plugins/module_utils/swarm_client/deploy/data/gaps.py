@@ -5,11 +5,10 @@ from __future__ import annotations
 import posixpath
 from collections.abc import Iterator
 
-from ...api.answers import Json
+from ...api.parts import container_of, file_name_of, image_of, volume_options_of
+from ...api.schema import Mount, ServiceSpec
 from ...resources import inputs
 from ...resources.origins import Origin
-from ...resources.patch import read
-from ...resources.service import IMAGE
 from ...rules.findings import Finding, Kind, Severity
 from ..changes import Plan
 from ..desired import Desired, Gap
@@ -41,7 +40,7 @@ def check_gaps(desired: Desired, state: State, plan: Plan, origin: Origin) -> It
         elif gap["is_odd"]:
             yield Finding(MISSING, gap["path"], fact).to_warning()
     for short, step in desired.steps.items():
-        deployed = read(state.find_spec(short), IMAGE)
+        deployed = image_of(state.find_spec(short))
         for path, text in desired.builds[step["build"]].get("placeholders", {}).items() if step["build"] else ():
             finding = Finding(MISSING, path, desired.prefix_place(short, "", text))
             yield finding if deployed and deployed != state.images[short].reference else finding.to_warning()
@@ -67,13 +66,13 @@ def _replaces_files(gap: Gap, state: State, plan: Plan) -> bool:
     return bool(before - after)
 
 
-def _list_file_versions(spec: Json | None, target: str) -> set[str]:
+def _list_file_versions(spec: ServiceSpec | None, target: str) -> set[str]:
     """Return the versions of the project's files that a spec shows at a path."""
     target = posixpath.normpath(target)
     mounts = [it for it in list_mounts(spec) if posixpath.normpath(it["Target"]) == target]
     images = [it["Source"] if it.get("Type") == CONTENT else read_mount_labels(it).get(FILES, "") for it in mounts]
-    configs = read(spec, "TaskTemplate.ContainerSpec.Configs") or []
-    names = {it["ConfigName"] for it in configs if f"{read(it, 'File.Name')}/".startswith(f"{target}/")}
+    configs = container_of(spec).get("Configs") or []
+    names = {it["ConfigName"] for it in configs if f"{file_name_of(it)}/".startswith(f"{target}/")}
     return (names | set(map(parse_files_version, images))) - {NO_FILES}
 
 
@@ -82,8 +81,8 @@ def _format_place(source: str | None, subpath: str | None) -> str:
     return SLOT.sub("1", posixpath.join(source or "", subpath or "")).rstrip("/") or "/"
 
 
-def _locate_mount(mount: Json) -> str:
-    return _format_place(mount.get("Source"), read(mount, "VolumeOptions.Subpath"))
+def _locate_mount(mount: Mount) -> str:
+    return _format_place(mount.get("Source"), volume_options_of(mount).get("Subpath"))
 
 
 def _reject_empty_successors(desired: Desired, state: State) -> Iterator[Finding]:

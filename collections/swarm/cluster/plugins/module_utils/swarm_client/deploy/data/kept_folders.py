@@ -12,7 +12,8 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
 from ...api.answers import Json
-from ...resources.patch import read
+from ...api.parts import container_of, volume_options_of
+from ...api.schema import ServiceSpec, VolumeInfo
 from ...resources.stack import NAMESPACE
 from ...resources.volumes import LABEL, MANAGED
 from ...rules import levels
@@ -49,10 +50,12 @@ class Folders:
     replicas: int
 
     @classmethod
-    def from_service(cls, service: str, params: Json, current: Json | None, declared: Iterable[str] | None) -> Folders:
+    def from_service(
+        cls, service: str, params: Json, current: ServiceSpec | None, declared: Iterable[str] | None
+    ) -> Folders:
         """Find a service's folders. `declared` are the image's; if they are unknown, the kept folders stay the same."""
-        mounts = read(current, "TaskTemplate.ContainerSpec.Mounts") or []
-        kept = frozenset(it["Target"] for it in mounts if FOLDER in (read(it, "VolumeOptions.Labels") or {}))
+        mounts = container_of(current).get("Mounts") or []
+        kept = frozenset(it["Target"] for it in mounts if FOLDER in (volume_options_of(it).get("Labels") or {}))
         listed = [mount["target"] for mount in params["mounts"] if _is_anonymous(mount)]
         scratch = list_scratch(params["labels"])
         others = [*(mount["target"] for mount in params["mounts"] if not _is_anonymous(mount)), *scratch]
@@ -115,7 +118,7 @@ def may_have_data(params: Json) -> bool:
 
 
 def warn_of_unused_volumes(
-    stack: str, volumes: Iterable[Json], mounted: set[str], keeping: Iterable[Folders], staying: set[str]
+    stack: str, volumes: Iterable[VolumeInfo], mounted: set[str], keeping: Iterable[Folders], staying: set[str]
 ) -> Iterator[Finding]:
     """Warn about the volumes of folders that no task will have. `mounted`: the volumes that the files use.
     `staying`: services that this run leaves alone."""

@@ -15,6 +15,7 @@ from pathlib import PurePosixPath
 from urllib.parse import quote, unquote_to_bytes, urlencode
 
 from ...api.answers import Json
+from ...api.schema import FolderState, ServiceSpec
 from ...rules import levels
 from ...rules.findings import Finding, Kind, Severity
 from ...rules.folders import clean_path
@@ -56,7 +57,7 @@ def choose_donors(desired: Desired, state: State, written: Mapping[str, list[str
     return found
 
 
-def parse_preview(answer: Json, folder: ProjectFolder) -> VolumeFiles:
+def parse_preview(answer: FolderState, folder: ProjectFolder) -> VolumeFiles:
     """Parse a host's answer about the folder's listing. A file that git ignores here stays in the volume."""
     behind = {posixpath.normpath(quote(os.fsencode(path))) for path in folder["behind"]}
     leaving = {path: _find_closest_place(path, behind) for path in (*answer["Removed"], *answer["Conflicts"])}
@@ -256,7 +257,7 @@ def _is_changed(folder: ProjectFolder, desired: Desired, state: State) -> bool:
     return False
 
 
-def collect_wanted_versions(specs: list[Json]) -> dict[str, tuple[str, str]]:
+def collect_wanted_versions(specs: list[ServiceSpec]) -> dict[str, tuple[str, str]]:
     """Return for each volume the folder's path, and the digest of the files in these specs."""
     mounts = [
         (it["Source"], read_mount_labels(it))
@@ -269,7 +270,9 @@ def collect_wanted_versions(specs: list[Json]) -> dict[str, tuple[str, str]]:
 
 def describe_missing_files(wanted: Mapping[str, tuple[str, str]], state: State) -> Iterator[str]:
     """Describe the files that a rollout has not merged, as when a task changed one while it stopped."""
-    started = [{"TaskTemplate": it["Spec"]} for it in state.tasks if it["Status"]["State"] in ("running", "complete")]
+    started = [
+        ServiceSpec(TaskTemplate=it["Spec"]) for it in state.tasks if it["Status"]["State"] in ("running", "complete")
+    ]
     for volume, (path, digest) in wanted.items():
         files = state.volume_files.get(volume)
         if files is None or not any(collect_wanted_versions([spec]).get(volume) == (path, digest) for spec in started):

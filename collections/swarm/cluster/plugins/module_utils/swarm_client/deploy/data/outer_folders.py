@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from ...resources.patch import read
+from ...api.parts import spec_of
 from ...rules.findings import Finding, Severity
 from ..changes import UNSHARED, DeclareService, Plan
 from ..desired import Desired
@@ -27,5 +27,5 @@ def check_outer_folders(desired: Desired, plan: Plan) -> Iterator[Finding]:
 
 
 def _gains_mount(change: DeclareService) -> bool:
-    present = {mount["Target"] for mount in list_mounts(read(change.current, "Spec"))}
+    present = {mount["Target"] for mount in list_mounts(spec_of(change.current))}
     return any(mount["Target"] not in present for mount in list_mounts(change.spec))

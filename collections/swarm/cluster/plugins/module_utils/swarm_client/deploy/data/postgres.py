@@ -13,8 +13,8 @@ import re
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
-from ...api.answers import Json
-from ...resources.patch import read
+from ...api.parts import container_of, volume_options_of
+from ...api.schema import ServiceSpec
 from ...rules.folders import clean_path, is_inside
 from ..desired import parse_environment
 from ..state import SERVICE_NAME, SLOT, list_mounts
@@ -106,7 +106,7 @@ def _identify_library(variables: dict[str, str], reference: str) -> Library | No
     return None
 
 
-def locate_mounts(spec: Json) -> dict[str, Place | None]:
+def locate_mounts(spec: ServiceSpec) -> dict[str, Place | None]:
     """Return the first replica's mounts by target. One that keeps no write has no place."""
     places: dict[str, Place | None] = {}
     for mount in list_mounts(spec):
@@ -114,17 +114,17 @@ def locate_mounts(spec: Json) -> dict[str, Place | None]:
         kind = mount.get("Type") if source and not mount.get("ReadOnly") else None
         place = None
         if kind == "volume":
-            place = Place(source, clean_path(read(mount, "VolumeOptions.Subpath") or ""))
+            place = Place(source, clean_path(volume_options_of(mount).get("Subpath") or ""))
         elif kind == "bind":
             place = Place("", clean_path(source))
         places[clean_path(mount["Target"])] = place
     return places
 
 
-def describe_server(spec: Json, image: ImageFacts, will_keep_folders: bool = False) -> Server | None:
+def describe_server(spec: ServiceSpec, image: ImageFacts, will_keep_folders: bool = False) -> Server | None:
     """Return None unless the image is PostgreSQL. With `will_keep_folders`, the spec does not have the mounts for the
     image's VOLUMEs yet, because the image must be pulled first."""
-    container, of_image = read(spec, "TaskTemplate.ContainerSpec"), parse_environment(image.variables)
+    container, of_image = container_of(spec), parse_environment(image.variables)
     in_path = _MAJOR_IN_PATH.search(of_image.get("PATH", ""))  # timescaledb-ha has no PG_MAJOR
     major = of_image.get("PG_MAJOR") or (in_path[1] if in_path else "")
     folder = parse_environment(container.get("Env")).get("PGDATA") or of_image.get("PGDATA")
@@ -143,7 +143,9 @@ def describe_server(spec: Json, image: ImageFacts, will_keep_folders: bool = Fal
     return Server(major, folder, place, "PGTARGET" in of_image, has_own_command, library)  # pgautoupgrade sets PGTARGET
 
 
-def find_databases(old: Server | None, new: Server, specs: list[Json], read_volume: ReadVolume) -> dict[Place, str]:
+def find_databases(
+    old: Server | None, new: Server, specs: list[ServiceSpec], read_volume: ReadVolume
+) -> dict[Place, str]:
     """Return the versions of the databases that the service has or would get. `specs` are those of both servers."""
     places = [old.place if old else None, new.place]
     for spec in specs:
@@ -167,13 +169,13 @@ def _can_upgrade(server: Server, place: Place) -> bool:
     return place == server.place or is_home
 
 
-def _has_outdated_mount(server: Server, spec: Json) -> bool:
+def _has_outdated_mount(server: Server, spec: ServiceSpec) -> bool:
     """Return whether the official image would refuse to create a database, because nothing would use that mount."""
     has_new_layout = float(server.major) >= _NEW_LAYOUT and server.folder == f"{HOME}/{server.major}/docker"
     return has_new_layout and not server.has_own_command and f"{HOME}/data" in locate_mounts(spec)
 
 
-def inherits_indexes(old: Server, new: Server, specs: list[Json], read_volume: ReadVolume) -> bool:
+def inherits_indexes(old: Server, new: Server, specs: list[ServiceSpec], read_volume: ReadVolume) -> bool:
     """Return whether the new server would open the old server's database, or what may be a copy of it."""
     databases = find_databases(old, new, specs, read_volume)
     return any(databases[it] == old.major and (it == new.place or _can_upgrade(new, it)) for it in databases)
@@ -196,7 +198,9 @@ def judge_libraries(old: Library | None, new: Library | None) -> tuple[str, bool
     return f"{change}, whose C library sorts text differently: PostgreSQL's indexes would miss rows", True
 
 
-def judge_change(old: Server | None, new: Server, specs: list[Json], read_volume: ReadVolume) -> tuple[str, bool]:
+def judge_change(
+    old: Server | None, new: Server, specs: list[ServiceSpec], read_volume: ReadVolume
+) -> tuple[str, bool]:
     """Return what would happen to the database, or "" if nothing would, and whether that needs the user's consent."""
     if old and (old.major, old.place) == (new.major, new.place):
         return "", False

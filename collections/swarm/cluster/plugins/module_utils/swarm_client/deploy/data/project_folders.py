@@ -11,10 +11,11 @@ import os
 import posixpath
 import re
 import shlex
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Mapping
 
 from ...api.answers import Json
-from ...resources.patch import read
+from ...api.parts import volume_options_of
+from ...api.schema import KeptService, Mount, Service
 from ...rules import levels
 from ...rules.findings import Finding
 from ..changes import INVALID, LOW_LEVEL, UNMOUNTED, Plan
@@ -69,9 +70,9 @@ def is_data(mount: Json) -> bool:
     return mount["type"] == "volume" and PATH in mount.get("labels", {})
 
 
-def read_mount_labels(mount: Json) -> dict[str, str]:
+def read_mount_labels(mount: Mount) -> dict[str, str]:
     """Return the labels of a spec's mount."""
-    return dict(read(mount, "VolumeOptions.Labels") or {})
+    return dict(volume_options_of(mount).get("Labels") or {})
 
 
 def find_deployed_kinds(state: State, read_only: Collection[str] = ()) -> dict[str, str]:
@@ -92,7 +93,7 @@ def find_deployed_kinds(state: State, read_only: Collection[str] = ()) -> dict[s
     }
 
 
-def _list_folder_mounts(services: dict[str, Json]) -> list[tuple[str, Json]]:
+def _list_folder_mounts(services: Mapping[str, Service | KeptService]) -> list[tuple[str, Mount]]:
     mounts = [mount for service in services.values() for mount in list_mounts(service["Spec"])]
     return [(read_mount_labels(mount)[PATH], mount) for mount in mounts if PATH in read_mount_labels(mount)]
 

@@ -10,11 +10,12 @@ from collections.abc import Container
 from dataclasses import dataclass, field, replace
 
 from ...api.answers import Json
-from ...resources.patch import read
+from ...api.parts import template_of
+from ...api.schema import ServiceSpec
 from ...resources.volumes import LABEL, LOCAL, MANAGED, SHARED
 from ...rules.findings import Finding, Kind, Severity
 from ..desired import Step
-from ..state import SERVICE_NAME, SLOT
+from ..state import SERVICE_NAME, SLOT, list_mounts
 from .kept_folders import Folders
 from .project_folders import is_data
 
@@ -40,7 +41,9 @@ class User:
     fixed_host: str = ""  # in its present spec
 
     @classmethod
-    def from_service(cls, name: str, full_name: str, params: Json, step: Step, current: Json | None = None) -> User:
+    def from_service(
+        cls, name: str, full_name: str, params: Json, step: Step, current: ServiceSpec | None = None
+    ) -> User:
         """Read a translated service. `current` is its present spec."""
         return cls(
             name=name,
@@ -53,7 +56,7 @@ class User:
             tied=step["tied"],
             external=frozenset(step["external"]),
             has_data_folder=any(map(is_data, params["mounts"])),
-            fixed_host=read_fixed_host(current or {}),
+            fixed_host=read_fixed_host(current),
         )
 
     @property
@@ -147,28 +150,27 @@ def add_kept_folders(
     return extend_users(), keeping, warnings
 
 
-def read_fixed_host(spec: Json) -> str:
+def read_fixed_host(spec: ServiceSpec | None) -> str:
     """Return the fixed host in a service's spec; "" if it has none."""
-    return find_named_host(read(spec, "TaskTemplate.Placement.Constraints"))
+    return find_named_host((template_of(spec).get("Placement") or {}).get("Constraints"))
 
 
 def find_named_host(constraints: list[str] | None) -> str:
     """Return the host that constraints ask for by its name; "" if they do not."""
     for constraint in constraints or []:
         if constraint.replace(" ", "").startswith(ON_HOST):
-            return str(constraint.partition("==")[2].strip())
+            return constraint.partition("==")[2].strip()
     return ""
 
 
-def plan_adoptions(users: list[User], specs: dict[str, Json], owners: dict[str, str]) -> dict[str, str]:
+def plan_adoptions(users: list[User], specs: dict[str, ServiceSpec], owners: dict[str, str]) -> dict[str, str]:
     """Return the host of each volume without an owner that these services have used on one fixed host.
 
     `specs` are their present specs. The cluster would wait for a choice if other hosts had volumes of the same name."""
     hosts: dict[str, set[str]] = {}
     for user in (user for user in users if user.name in specs):
         spec = specs[user.name]
-        mounts = read(spec, "TaskTemplate.ContainerSpec.Mounts") or []
-        sources = {SERVICE_NAME.sub(spec["Name"], mount.get("Source", "")) for mount in mounts}
+        sources = {SERVICE_NAME.sub(spec["Name"], mount.get("Source", "")) for mount in list_mounts(spec)}
         for name in replace(user, volumes=tuple(sources.intersection(user.volumes))).names:
             hosts.setdefault(name, set()).add(read_fixed_host(spec))
     return {

@@ -7,9 +7,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from ...api.answers import Json
-from ...resources.patch import labels_of, read
-from ...resources.service import IMAGE
+from ...api.parts import image_of, labels_of
+from ...api.schema import ServiceSpec
 from ...resources.service_values import mode_of
 from ...resources.stack import NAMESPACE
 from ...resources.stack_successors import shares_data
@@ -18,10 +17,10 @@ from ..desired import Desired
 from ..state import list_mounts
 
 
-def is_database(spec: Json, base: str = "") -> bool:
+def is_database(spec: ServiceSpec, base: str = "") -> bool:
     """Return whether a deployed service is a well-known database. `base` is the image below its build."""
     targets = [mount["Target"] for mount in list_mounts(spec) if not mount.get("ReadOnly")]
-    image, labels = read(spec, IMAGE), labels_of(spec)
+    image, labels = image_of(spec), labels_of(spec)
     if image.startswith(BUILDS):  # its usual name would end with the service's
         image = spec["Name"].removeprefix(f"{labels.get(NAMESPACE)}_")
     program = recognise_program(labels, [base, image], targets)
@@ -36,9 +35,9 @@ def declares_database(desired: Desired, short: str) -> bool:
     return program is not None and program.is_database
 
 
-def is_application(spec: Json, others: Iterable[Json]) -> bool:
+def is_application(spec: ServiceSpec, others: Iterable[ServiceSpec]) -> bool:
     """Return whether a service runs the project's own code, because the project also runs its image as a job or
     without this data."""
-    image = read(spec, IMAGE)
-    twins = [it for it in others if read(it, IMAGE) == image and it["Name"] != spec["Name"]]
+    image = image_of(spec)
+    twins = [it for it in others if image_of(it) == image and it["Name"] != spec["Name"]]
     return any(mode_of(it).endswith("-job") or not shares_data(it, spec) for it in twins)

@@ -6,8 +6,8 @@ import posixpath
 import shlex
 from collections.abc import Iterator, Mapping
 
-from ...api.answers import Json
-from ...resources.patch import read
+from ...api.parts import replicas_of, spec_of, template_of
+from ...api.schema import Mount, Service, Task, TaskSpec
 from ...rules.findings import Finding, Kind, Severity
 from ...rules.folders import SCRATCH, is_in_scratch, is_inside
 from ..changes import DeclareService, Plan
@@ -18,28 +18,27 @@ from .project_folders import CONTENT, MERGED, read_mount_labels
 WRITES = Kind(
     "writes", Severity.CONSENT, "the service", "Tasks would lose files that they have written.", flag="drop_writes"
 )
-_REPLICAS = "Mode.Replicated.Replicas"
 
 
-def list_running_tasks(state: State) -> list[Json]:
+def list_running_tasks(state: State) -> list[Task]:
     """Return the stack's tasks that run."""
     return [it for it in state.tasks if it["Status"]["State"] == "running" and it["DesiredState"] == "running"]
 
 
-def list_task_mounts(template: Json | None) -> list[Json]:
+def list_task_mounts(template: TaskSpec | None) -> list[Mount]:
     """Return the mounts in a task's `Spec`, which is its service's `TaskTemplate`."""
-    return list_mounts({"TaskTemplate": template})
+    return list_mounts({"TaskTemplate": template or {}})
 
 
-def list_writable_content(template: Json | None) -> list[Json]:
+def list_writable_content(template: TaskSpec | None) -> list[Mount]:
     """Return the writable mounts of content."""
     return [it for it in list_task_mounts(template) if it.get("Type") == CONTENT and not it.get("ReadOnly")]
 
 
 def _ends_tasks(change: DeclareService) -> bool:
-    old, new = read(change.current, "Spec") or {}, change.spec
-    is_smaller = (read(new, _REPLICAS) or 0) < (read(old, _REPLICAS) or 0)
-    return is_smaller or any(old.get(part) != new.get(part) for part in ("TaskTemplate", "EndpointSpec"))
+    old, new = spec_of(change.current), change.spec
+    is_smaller = (replicas_of(new) or 0) < (replicas_of(old) or 0)
+    return is_smaller or template_of(old) != template_of(new) or old.get("EndpointSpec") != new.get("EndpointSpec")
 
 
 def check_writes(state: State, plan: Plan) -> Iterator[Finding]:
@@ -51,7 +50,7 @@ def check_writes(state: State, plan: Plan) -> Iterator[Finding]:
             yield Finding(WRITES, state.to_short_name(name), text)
 
 
-def describe_loss(service: str, tasks: list[Json], written: Mapping[str, list[str]], has_takeover: bool = False) -> str:
+def describe_loss(service: str, tasks: list[Task], written: Mapping[str, list[str]], has_takeover: bool = False) -> str:
     """Return the message about the files of a service's tasks; "" if they have written none."""
     writers = [task for task in tasks if task["ID"] in written]
     if not writers:
@@ -72,11 +71,11 @@ def describe_loss(service: str, tasks: list[Json], written: Mapping[str, list[st
     )
 
 
-def _format_copy_command(task: Json, file: str) -> str:
+def _format_copy_command(task: Task, file: str) -> str:
     return f"swarm docker cp {shlex.quote(task['ID'] + ':' + file)} ."
 
 
-def warn_of_lost_writes(services: list[Json], tasks: list[Json]) -> Iterator[str]:
+def warn_of_lost_writes(services: list[Service], tasks: list[Task]) -> Iterator[str]:
     """Warn about each service with an ended task that wrote to its content, as one that has crashed."""
     for service in services:
         taken_over = [it["Target"] for it in list_mounts(service["Spec"]) if FOLDER in read_mount_labels(it)]

@@ -20,6 +20,7 @@ from urllib.parse import quote
 from ...api.client import Client
 from ...api.errors import ApiError, ClientError, parse_refusal
 from ...api.levels import lacks_call
+from ...api.objects import inspect_node
 from ...resources import image_copies
 from ...rules import levels
 
@@ -61,7 +62,7 @@ def _copy_stream(source: socket.socket, target: socket.socket) -> None:
 def open_host_socket(client: Client, manager: str, host: str) -> Iterator[str]:
     """Yield the path of a socket to a host's agent. `manager` is the socket of `client`. Raises ClientError."""
     try:
-        node = client.get(f"/nodes/{host}")["ID"]
+        node = inspect_node(client, host)["ID"]
         _connect_agent(manager, node).close()
     except (ApiError, OSError) as error:
         reason = getattr(error, "reason", error)

@@ -9,7 +9,8 @@ from ...api.answers import Json
 from ...api.client import Client
 from ...api.errors import ApiError, ClientError
 from ...api.levels import lacks_call
-from ...resources.patch import labels_of, read
+from ...api.parts import hostname_of, labels_of
+from ...api.schema import Node
 from ...rules import levels
 from ...rules.remedies import Action
 from .images import Builder, BuildFailed
@@ -20,7 +21,7 @@ BUILDKIT_OBEYS_FROM = 23
 ELSEWHERE = "--builder local (builder: local in Ansible)"
 
 
-def limit_builder(builder: Builder, client: Client, node: Json, warnings: list[str]) -> Builder:
+def limit_builder(builder: Builder, client: Client, node: Node, warnings: list[str]) -> Builder:
     """Return a builder that runs within the limit of `node`. A build that runs out of memory reports that."""
     if not node:  # the user's machine builds, or none does
         return builder
@@ -58,8 +59,8 @@ def _apply_limit(client: Client, path: str, size: str) -> Json:
         return {"Problem": error.reason}
 
 
-def _describe_missing_limit(node: Json, answer: Json) -> str:
-    host, version = read(node, "Description.Hostname"), read(node, "Description.Engine.EngineVersion") or ""
+def _describe_missing_limit(node: Node, answer: Json) -> str:
+    host, version = hostname_of(node), node.get("Description", {}).get("Engine", {}).get("EngineVersion", "")
     risk = f"A build can starve the host's tasks; {ELSEWHERE} avoids that."
     if "Problem" in answer:
         return f"builds on {host} have no limit: {answer['Problem']}. {risk}"
@@ -69,8 +70,8 @@ def _describe_missing_limit(node: Json, answer: Json) -> str:
     return ""
 
 
-def _describe_shortage(node: Json, memory: int) -> str:
-    host = read(node, "Description.Hostname")
+def _describe_shortage(node: Node, memory: int) -> str:
+    host = hostname_of(node)
     origin = (
         f"set by its label {MEMORY_LABEL}"
         if MEMORY_LABEL in labels_of(node)

@@ -16,16 +16,16 @@ import threading
 import time
 from collections.abc import Callable, Container, Iterable
 from concurrent.futures import ThreadPoolExecutor
-from typing import TypeVar
+from typing import Literal, TypeVar
 
 from ...api.answers import Json
 from ...api.client import Client
 from ...api.errors import ApiError, ClientError, Unreachable
+from ...api.parts import image_of
 from ...api.polling import Tell, ignore
+from ...api.schema import HostImage, Service
 from ...api.waits import explain_wait
 from ...resources.image_copies import list_image_hosts
-from ...resources.patch import read
-from ...resources.service import IMAGE
 from ...resources.service_values import image_name
 from ..desired import LOCAL, Desired, Options, Recipe
 from ..state import State, list_folder_images, name_repository
@@ -40,6 +40,7 @@ the user's machine."""
 
 
 T = TypeVar("T")
+SpecKey = Literal["Spec", "PreviousSpec"]
 
 
 class BuildFailed(ClientError):
@@ -57,14 +58,14 @@ def query_each(ask: Callable[[str], T], names: Iterable[str]) -> dict[str, T]:
         return dict(zip(listed, pool.map(ask, listed), strict=True))
 
 
-def collect_images(services: Iterable[Json], *keys: str) -> set[str]:
+def collect_images(services: Iterable[Service], *keys: SpecKey) -> set[str]:
     """Return the images and the content in these specs of the services."""
     specs = [service.get(key) for service in services for key in keys]
-    names = [read(spec, IMAGE) for spec in specs] + [image for spec in specs for image in list_folder_images(spec)]
+    names = [image_of(spec) for spec in specs] + [image for spec in specs for image in list_folder_images(spec)]
     return set(filter(None, names))
 
 
-def collect_image_ids(services: Iterable[Json], *keys: str) -> set[str]:
+def collect_image_ids(services: Iterable[Service], *keys: SpecKey) -> set[str]:
     """Return the ids of the images that `collect_images` finds."""
     return {name.partition("@")[2] for name in collect_images(services, *keys)} - {""}
 
@@ -75,9 +76,9 @@ def find_built_services(client: Client, state: State) -> set[str]:
     A build under its declared name is known by its second tag, so only the manager that has that tag finds it."""
 
     def is_built(service: str) -> bool:
-        name, _at, image_id = read(state.services[service]["Spec"], IMAGE).partition("@")
+        name, _at, image_id = image_of(state.services[service]["Spec"]).partition("@")
         image = client.find(f"/images/{image_id}/json") if image_id else None
-        tags = [name, *(read(image, "RepoTags") or ())]
+        tags = [name, *((image or {}).get("RepoTags") or ())]
         return any(tag.startswith(f"{name_repository(state.stack)}:") for tag in tags)
 
     return {service for service, answer in query_each(is_built, state.services).items() if answer}
@@ -304,7 +305,7 @@ class BuiltImages:
         self._noting.start()
 
 
-def list_declared_folders(hosts: list[Json]) -> list[str] | None:
+def list_declared_folders(hosts: list[HostImage]) -> list[str] | None:
     """Return the folders that an image declares with VOLUME; None if no host has the image."""
     found = [host["Volumes"] for host in hosts if "Volumes" in host]
     return sorted({folder for folders in found for folder in folders}) if found else None

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from ...api.client import Client
+from ...api.parts import image_of, replicas_of
 from ...resources import image_copies
-from ...resources.patch import read
-from ...resources.service import IMAGE, Services
+from ...resources.service import Services
 from ...rules import levels
 from ...rules.findings import Finding
 from ...rules.remedies import Action
@@ -21,10 +21,10 @@ from .images import is_available
 def find_imageless(client: Client, desired: Desired, state: State) -> frozenset[str]:
     """Return the services without a build whose image is lost. It asks only if such a service lacks its tasks."""
     running = {
-        task["ServiceID"] for task in state.tasks if read(task, "Status.State") == "running" == task["DesiredState"]
+        task["ServiceID"] for task in state.tasks if task["Status"]["State"] == "running" == task["DesiredState"]
     }
     idle = {
-        short: read(service["Spec"], IMAGE) or ""
+        short: image_of(service["Spec"])
         for short, given in desired.services.items()
         if given.get("replicas") != 0
         if (service := state.find_service(short)) and service["ID"] not in running and not desired.steps[short]["build"]
@@ -39,7 +39,7 @@ def check_lost_images(services: Services, desired: Desired, state: State, plan: 
     """Yield a refusal for each service that would wait for its lost image. One that starts no task gets a warning."""
     for short in sorted(state.imageless):
         image = state.images[short].reference
-        if image != read(state.find_spec(short), IMAGE) or is_available(services.client_for(image), image):
+        if image != image_of(state.find_spec(short)) or is_available(services.client_for(image), image):
             continue
         name = image.partition("@")[0]
         text = (
@@ -47,6 +47,6 @@ def check_lost_images(services: Services, desired: Desired, state: State, plan: 
             f"Load it again with {Action.LOAD_IMAGE(name)}, or push it to a registry"
         )
         spec = plan.services[short].spec if short in plan.services else state.find_spec(short) or {}
-        needs_task = read(spec, "Mode.Replicated.Replicas") != 0 and not progress.runs_once({"Spec": spec})
+        needs_task = replicas_of(spec) != 0 and not progress.runs_once({"Spec": spec})
         finding = Finding(NO_IMAGE, image, desired.prefix_place(short, "Image", text))
         yield finding if needs_task and not desired.stack_file else finding.to_warning()

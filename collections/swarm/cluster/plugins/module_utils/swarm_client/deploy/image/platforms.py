@@ -11,9 +11,10 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from ...api.answers import Json
+from ...api.parts import hostname_of, image_of, placement_of, replicas_of, spec_of
+from ...api.schema import Node, Platform, ServiceSpec
 from ...resources.constraints import meets_constraints
-from ...resources.patch import read
-from ...resources.service import IMAGE, PLATFORMS, platforms_of
+from ...resources.service import platforms_of
 from ...resources.service_values import image_name
 from ...resources.service_values import platforms as from_names
 from ...rules.findings import Finding
@@ -21,29 +22,31 @@ from ..changes import NO_IMAGE, DeclareService, Plan
 from ..desired import Desired, Options, Recipe
 from ..state import State, list_mounts
 
-CONSTRAINTS = "TaskTemplate.Placement.Constraints"
 _ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
 _ALSO_RUNS = {"amd64": "386"}
 
 
-def parse_platform(name: str) -> Json:
+def parse_platform(name: str) -> Platform:
     """Convert a name such as linux/arm64/v8 to the API's form of a platform."""
-    return dict(zip(("OS", "Architecture"), name.split("/"), strict=False)) if name else {}
+    system, *rest = name.split("/")
+    if not rest:
+        return {"OS": system} if system else {}
+    return {"OS": system, "Architecture": rest[0]}
 
 
-def read_node_platform(node: Json) -> Json:
+def read_node_platform(node: Node) -> Platform:
     """Return a node's platform. What is unknown is empty."""
-    return dict(read(node, "Description.Platform") or {})
+    return node.get("Description", {}).get("Platform", {})
 
 
-def find_build_platforms(digest: str, desired: Desired, state: State) -> list[Json]:
+def find_build_platforms(digest: str, desired: Desired, state: State) -> list[Platform]:
     """Return the platform of a build's image, or the one that it will have."""
     built = state.built.get(digest)
     if built is None:
         return _to_spec_platforms(_read_requested_platform(desired.builds[digest]) or state.build_platform)
     specs = (service["Spec"] for service in state.services.values())  # only they know an image on another host
-    running = (read(spec, PLATFORMS) for spec in specs if read(spec, IMAGE).endswith(f"@{built['Id']}"))
-    return _to_spec_platforms({"OS": built.get("Os"), "Architecture": built.get("Architecture")}) or next(
+    running = (placement_of(spec).get("Platforms") for spec in specs if image_of(spec).endswith(f"@{built['Id']}"))
+    return _to_spec_platforms({"OS": built.get("Os", ""), "Architecture": built.get("Architecture", "")}) or next(
         filter(None, running), []
     )
 
@@ -56,25 +59,29 @@ def suits_option(desired: Desired, state: State, digest: str, image: Json) -> bo
     ) == _to_spec_platforms(parse_platform(wanted))
 
 
-def select_suited_nodes(nodes: list[Json], platforms: list[Json] | None) -> list[Json]:
+def select_suited_nodes(nodes: list[Node], platforms: list[Platform] | None) -> list[Node]:
     """Return the nodes that can run one of these platforms. What is unknown fits all."""
     return [node for node in nodes if not platforms or any(_can_run(read_node_platform(node), it) for it in platforms)]
 
 
-def select_service_nodes(nodes: list[Json], short: str, desired: Desired, state: State) -> list[Json]:
+def select_service_nodes(nodes: list[Node], short: str, desired: Desired, state: State) -> list[Node]:
     """Return the nodes that suit both a service's image and its `platform`."""
     declared = from_names(desired.services[short]["placement"]["platforms"] or [])
     return select_suited_nodes(select_suited_nodes(nodes, state.images[short].platforms), declared)
 
 
-def describe_mismatch(spec: Json, offered: list[Json] | None, state: State) -> str:
+def has_other_image(spec: ServiceSpec, other: ServiceSpec) -> bool:
+    """Return whether two specs differ in their image or its platforms."""
+    platforms = placement_of(spec).get("Platforms")
+    return image_of(spec) != image_of(other) or platforms != placement_of(other).get("Platforms")
+
+
+def describe_mismatch(spec: ServiceSpec, offered: list[Platform] | None, state: State) -> str:
     """Return why none of a service's hosts can run it; "" if one can. `offered` are the platforms of its image."""
     hosts = _list_candidates(spec, state)
-    for platforms in (offered or [], read(spec, PLATFORMS) or []):
+    for platforms in (offered or [], placement_of(spec).get("Platforms") or []):
         if hosts and not select_suited_nodes(hosts, platforms):
-            return (
-                f"{image_name(read(spec, IMAGE))} is for {_format_platforms(platforms)}, but {_describe_nodes(hosts)}"
-            )
+            return f"{image_name(image_of(spec))} is for {_format_platforms(platforms)}, but {_describe_nodes(hosts)}"
         hosts = select_suited_nodes(hosts, platforms)
     return ""
 
@@ -100,7 +107,7 @@ def review_platforms(desired: Desired, state: State, options: Options, plan: Pla
             yield Finding(NO_IMAGE, desired.services[short]["image"], fact, remedy)
             continue
         chosen = select_suited_nodes(
-            select_suited_nodes(hosts, offered if digest else None), read(change.spec, PLATFORMS)
+            select_suited_nodes(hosts, offered if digest else None), placement_of(change.spec).get("Platforms")
         )
         if others := [node for node in hosts if node not in chosen]:
             plan.notes.append(
@@ -115,12 +122,12 @@ def review_platforms(desired: Desired, state: State, options: Options, plan: Pla
             plan.notes.append(f"{change.name} is built under emulation, because its platform is not the builder's.")
 
 
-def _advise_platform(short: str, hosts: list[Json], desired: Desired, state: State, uses_key: bool) -> str:
+def _advise_platform(short: str, hosts: list[Node], desired: Desired, state: State, uses_key: bool) -> str:
     digest, wanted = desired.steps[short]["build"], _format_platforms([read_node_platform(hosts[0])])
     declared = from_names(desired.services[short]["placement"]["platforms"] or [])
     if not digest or not select_suited_nodes(hosts, declared):
         return "Choose another image or platform, or other constraints."
-    native = f"on a machine with {wanted}" if uses_key else f"with --builder {read(hosts[0], 'Description.Hostname')}"
+    native = f"on a machine with {wanted}" if uses_key else f"with --builder {hostname_of(hosts[0])}"
     if "taken" in desired.builds[digest]:
         return f"Build it with `docker build --platform {wanted}`, or leave out --no-build."
     if "platform" in desired.builds[digest] and digest not in state.built:
@@ -132,55 +139,53 @@ def _advise_platform(short: str, hosts: list[Json], desired: Desired, state: Sta
 
 def _needs_a_host(change: DeclareService) -> bool:
     """Return whether a change places tasks anew. A service that stays where it is can always be updated."""
-    present = read(change.current, "Spec")
-    is_placed_anew = any(read(change.spec, path) != read(present, path) for path in (IMAGE, PLATFORMS, CONSTRAINTS))
-    return is_placed_anew and read(change.spec, "Mode.Replicated.Replicas") != 0
+    present = spec_of(change.current)
+    has_other_rules = placement_of(change.spec).get("Constraints") != placement_of(present).get("Constraints")
+    return (has_other_image(change.spec, present) or has_other_rules) and replicas_of(change.spec) != 0
 
 
-def _list_candidates(spec: Json, state: State) -> list[Json]:
+def _list_candidates(spec: ServiceSpec, state: State) -> list[Node]:
     """Return the nodes that a service's constraints and volumes leave it.
 
     A drained one counts only if all are drained."""
     sources = {mount.get("Source") for mount in list_mounts(spec)}
-    owners = {volume["Hostname"] for volume in state.volumes if volume["Name"] in sources}
-    nodes = [node for node in state.nodes if meets_constraints(node, read(spec, CONSTRAINTS) or [])]
-    nodes = [node for node in nodes if read(node, "Description.Hostname") in owners] or nodes
-    return [node for node in nodes if read(node, "Spec.Availability") != "drain"] or nodes
+    owners = {volume["Hostname"] for volume in state.volumes if volume["Name"] in sources} - {""}
+    nodes = [node for node in state.nodes if meets_constraints(node, placement_of(spec).get("Constraints") or [])]
+    nodes = [node for node in nodes if hostname_of(node) in owners] or nodes
+    return [node for node in nodes if node.get("Spec", {}).get("Availability") != "drain"] or nodes
 
 
-def _read_requested_platform(recipe: Recipe) -> Json:
+def _read_requested_platform(recipe: Recipe) -> Platform:
     """Return the platform of a build that does not depend on the builder; empty for others."""
     names = (it.removeprefix("--platform=") for it in recipe["arguments"] if it.startswith("--platform="))
     return parse_platform(recipe["taken"]["platform"] if "taken" in recipe else next(names, ""))
 
 
-def _to_spec_platforms(platform: Json) -> list[Json]:
+def _to_spec_platforms(platform: Platform) -> list[Platform]:
     """Convert a platform to the list that a service's spec has."""
     return list(platforms_of({"Platforms": [{"os": platform.get("OS"), "architecture": _read_architecture(platform)}]}))
 
 
-def _read_architecture(platform: Json) -> str:
+def _read_architecture(platform: Platform) -> str:
     name = platform.get("Architecture") or ""
     return _ARCHITECTURES.get(name, name)
 
 
-def _can_run(host: Json, image: Json) -> bool:
+def _can_run(host: Platform, image: Platform) -> bool:
     machine, system = _read_architecture(host), host.get("OS")
     fits = not machine or _read_architecture(image) in ("", machine, _ALSO_RUNS.get(machine))
     return fits and (not system or (image.get("OS") or system) == system)
 
 
-def _format_platforms(platforms: list[Json]) -> str:
+def _format_platforms(platforms: list[Platform]) -> str:
     return ", ".join(dict.fromkeys(f"{it.get('OS', '')}/{_read_architecture(it)}" for it in platforms))
 
 
-def _describe_nodes(nodes: list[Json]) -> str:
+def _describe_nodes(nodes: list[Node]) -> str:
     """Return a text such as "a is linux/amd64, b and 2 more are linux/arm64"."""
     hosts: dict[str, list[str]] = {}
     for node in nodes:
-        hosts.setdefault(_format_platforms([read_node_platform(node)]), []).append(
-            str(read(node, "Description.Hostname"))
-        )
+        hosts.setdefault(_format_platforms([read_node_platform(node)]), []).append(hostname_of(node))
     return ", ".join(
         f"{min(names)} and {len(names) - 1} more are {platform}" if names[1:] else f"{names[0]} is {platform}"
         for platform, names in hosts.items()

@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections.abc import Collection
 from functools import cache
 
-from ...api.answers import Json
 from ...api.client import Client
 from ...api.errors import ClientError
+from ...api.objects import list_nodes
 from ...api.polling import Tell, ignore
+from ...api.schema import ImageSafety
 from ...api.waits import PATIENCE
 from ...resources import image_copies
 from ...rules import levels
@@ -29,9 +30,9 @@ def await_spares(
 
     @cache
     def has_one_host() -> bool:
-        return len(client.get("/nodes")) == 1
+        return len(list_nodes(client)) == 1
 
-    def is_busy(image: Json) -> bool:
+    def is_busy(image: ImageSafety) -> bool:
         is_ours = image["Reference"].partition("@")[2] in built
         is_due = image_copies.is_under_way(image) or (image["State"] == "unseen" and is_ours)
         return is_due and not has_one_host()  # there, no copy outlasts the loss of the host
@@ -53,9 +54,9 @@ def await_spares(
     return warn_of_missing_copies(images)
 
 
-def warn_of_missing_copies(images: list[Json]) -> list[str]:
+def warn_of_missing_copies(images: list[ImageSafety]) -> list[str]:
     """Return warnings about images without two copies. A rollback reports the images that only it needs."""
-    groups: dict[tuple[str, str], list[Json]] = {}
+    groups: dict[tuple[str, str], list[ImageSafety]] = {}
     for image in images:
         if image["State"] == "exposed" or (image["State"] == "missing" and image["Services"]):
             hosts = image["Hosts"]
@@ -66,7 +67,7 @@ def warn_of_missing_copies(images: list[Json]) -> list[str]:
     return [f"{who} {_format_images(group)}: {reason}" for (who, reason), group in groups.items()]
 
 
-def _format_images(images: list[Json]) -> str:
+def _format_images(images: list[ImageSafety]) -> str:
     names = sorted({image["Reference"].partition("@")[0] for image in images})
     more = f" and {len(names) - 3} more" if names[3:] else ""
     return f"the image{'s' if names[1:] else ''} {', '.join(names[:3])}{more}"

@@ -6,6 +6,8 @@ import posixpath
 from collections.abc import Iterator, Sequence
 
 from ...api.answers import Json
+from ...api.parts import container_of
+from ...api.schema import ServiceSpec
 from ...resources.patch import read
 from ...resources.publications import list_publications
 from ...resources.survey import HostSurvey
@@ -161,11 +163,11 @@ def check_move(
     yield from _check_neighbours(plan, project, data)
 
 
-def _compare_variables(container: Container, spec: Json) -> Iterator[Finding]:
+def _compare_variables(container: Container, spec: ServiceSpec) -> Iterator[Finding]:
     old = parse_environment([it for it in container.inspected["Config"]["Env"] or () if "=" in it])  # others are unset
     inherited = parse_environment(read(container.image, "Config.Env"))
     new = {name: value for name, value in inherited.items() if name in old}
-    new |= parse_environment(read(spec, "TaskTemplate.ContainerSpec.Env"))
+    new |= parse_environment(container_of(spec).get("Env"))
     for name in sorted(it for it in {*old, *new} if old.get(it) != new.get(it)):
         change = "lose" if name not in new else "get the new" if name not in old else "get another value for the"
         fact = f"service {container.service} would {change} variable {name}"
@@ -191,7 +193,7 @@ def _compare_settings(service: str, desired: Desired, plan: Plan, project: Proje
         yield Finding(SETTING, f"{service}.replicas", fact, f"To keep the number, write `scale: {len(containers)}`.")
 
 
-def _compare_ports(container: Container, spec: Json) -> Iterator[Finding]:
+def _compare_ports(container: Container, spec: ServiceSpec) -> Iterator[Finding]:
     service = container.service
     addresses = {f"{it.number}/{it.protocol}": it.subnets for it in list_publications([spec])}
     for target, bindings in (read(container.inspected, "HostConfig.PortBindings") or {}).items():

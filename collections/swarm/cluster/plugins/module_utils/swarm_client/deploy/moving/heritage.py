@@ -7,6 +7,7 @@ import stat
 from collections.abc import Iterator
 
 from ...api.answers import Json
+from ...api.parts import container_of
 from ...resources.patch import read
 from ...resources.service_values import mode_of
 from ...rules import levels
@@ -47,7 +48,7 @@ def _list_written(container: Container, project: Project, plan: Plan) -> list[st
     mounts = find_successors(container, project, plan).values()
     if not mounts or read(container.inspected, "HostConfig.NetworkMode") == "host":
         return []
-    if read(plan.services[container.service].spec, "TaskTemplate.ContainerSpec.Hostname"):
+    if container_of(plan.services[container.service].spec).get("Hostname"):
         return []
     writable = (it for it in mounts if it.get("Type") in ("volume", "bind") and not it.get("ReadOnly"))
     return [posixpath.normpath(it["Source"]) for it in writable if it["Source"] and "{{" not in it["Source"]]

@@ -7,6 +7,7 @@ import http.client
 from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
+from typing import Any
 
 from ...api.answers import Json
 from ...api.client import Client
@@ -93,14 +94,14 @@ class ComposeHost:
         containers = [add_files(self._client, project.name, it, files.get(it.service, {})) for it in project.containers]
         return replace(project, containers=containers)
 
-    def call_original(self, action: str, volume: str, source: str, listing: Json | None = None) -> Json:
+    def call_original(self, action: str, volume: str, source: str, listing: Json | None = None) -> Any:
         """Make one of the calls in the agent's api/originals.py."""
-        return dict(self._patient.post(f"/swarm-agent/v1/originals/{volume}/{action}", listing, source=source))
+        return self._patient.post(f"/swarm-agent/v1/originals/{volume}/{action}", listing, source=source)
 
     def ask_original(self, action: str, name: str, source: str = "") -> Json:
         """Like `call_original`, but return an empty answer if the agent is too old for the call."""
         try:
-            return self.call_original(action, name, source)
+            return dict(self.call_original(action, name, source))
         except ApiError as error:
             if not lacks_call(self._client, error, levels.ORIGINAL_READS):
                 raise

@@ -12,7 +12,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 
 from ...api.answers import Json
-from ...resources.patch import labels_of, read
+from ...api.parts import labels_of, replicas_of, volume_options_of
+from ...api.schema import Mount, ServiceSpec
 from ...resources.service_values import mode_of
 from ...resources.stack_successors import is_system_path
 from ...rules.folders import clean_path, is_in_scratch, is_inside
@@ -88,7 +89,7 @@ def plan_data(project: Project, desired: Desired, plan: Plan, is_only_host: bool
         successor = successors[container.id].get(target, {})
         if _read_source(successor) == source:
             is_tied = is_only_host or source in plan.volumes or read_fixed_host(spec) == project.hostname
-            is_remote = mount.get("Driver", "local") != "local" or read(successor, "VolumeOptions.DriverConfig")
+            is_remote = mount.get("Driver", "local") != "local" or volume_options_of(successor).get("DriverConfig")
             reason = "" if is_tied or is_remote or not mount["RW"] else "the service may run on another host"
         else:
             reason = _explain_absence(mount, successor, data)
@@ -98,7 +99,7 @@ def plan_data(project: Project, desired: Desired, plan: Plan, is_only_host: bool
     return data
 
 
-def _read_source(successor: Json) -> str:
+def _read_source(successor: Mount) -> str:
     return posixpath.normpath(successor["Source"]) if successor.get("Source") else ""
 
 
@@ -108,13 +109,13 @@ def find_slot(container: Container, project: Project) -> int:
     return sorted(replicas, key=lambda it: it.read_label("container-number").zfill(9)).index(container) + 1
 
 
-def find_successors(container: Container, project: Project, plan: Plan) -> dict[str, Json]:
+def find_successors(container: Container, project: Project, plan: Plan) -> dict[str, Mount]:
     """Return the mounts of the task that replaces a container, by target."""
     if container.service not in plan.services:
         return {}
     spec = plan.services[container.service].spec
     slot = find_slot(container, project)
-    has_task = slot <= (read(spec, "Mode.Replicated.Replicas") or 1)
+    has_task = slot <= (replicas_of(spec) or 1)
     return {
         clean_path(it["Target"]): {**it, "Source": SLOT.sub(str(slot), it.get("Source", ""))}
         for it in list_mounts(spec)
@@ -122,19 +123,19 @@ def find_successors(container: Container, project: Project, plan: Plan) -> dict[
     }
 
 
-def _find_copy_source(mount: Json, successor: Json) -> str:
+def _find_copy_source(mount: Json, successor: Mount) -> str:
     """Return what the successor's whole volume must be a copy of; "" if it cannot get one."""
-    name, driver = successor.get("Source", ""), read(successor, "VolumeOptions.DriverConfig") or {}
+    name, driver = successor.get("Source", ""), volume_options_of(successor).get("DriverConfig") or {}
     is_plain = driver.get("Name", "") in ("", "local") and not driver.get("Options")
     if successor.get("Type") != "volume" or not name or "{{" in name or not is_plain:
         return ""
-    source, subpath = name_source(mount), read(successor, "VolumeOptions.Subpath")
+    source, subpath = name_source(mount), volume_options_of(successor).get("Subpath")
     if not subpath:
         return source
     return source.removesuffix(f"/{subpath}") if source.endswith(f"/{subpath}") else ""
 
 
-def _is_temporary(mount: Json, spec: Json) -> bool:
+def _is_temporary(mount: Json, spec: ServiceSpec) -> bool:
     if mount["Type"] == "bind":
         return is_system_path(mount["Source"])
     if not spec or not is_anonymous(mount):
@@ -142,7 +143,7 @@ def _is_temporary(mount: Json, spec: Json) -> bool:
     return mode_of(spec).endswith("-job") or is_in_scratch(labels_of(spec), mount["Destination"])
 
 
-def _explain_absence(mount: Json, successor: Json, data: DataPlan) -> str:
+def _explain_absence(mount: Json, successor: Mount, data: DataPlan) -> str:
     """Return why the stack lacks the data of a mount that it does not take as it is; "" if it has the data."""
     if successor.get("Type") in ("volume", "bind") and successor["Source"]:
         is_copied = data.copies.get(successor["Source"]) == _find_copy_source(mount, successor)
@@ -154,7 +155,7 @@ def _explain_absence(mount: Json, successor: Json, data: DataPlan) -> str:
 
 
 def _find_hidden_folders(
-    container: Container, mount: Json, successors: dict[str, Json], data: DataPlan
+    container: Container, mount: Json, successors: dict[str, Mount], data: DataPlan
 ) -> Iterator[LeftMount]:
     """Yield the subfolders of a mount that get volumes of their own, although no container mounts them."""
     for target, successor in successors.items():

@@ -9,7 +9,7 @@ from ...api.answers import Json
 from ...api.client import Client
 from ...api.errors import ClientError
 from ...api.reading import Access
-from ...resources.patch import labels_of, read
+from ...resources.patch import read
 from ...resources.survey import HostSurvey
 from ..changes import Plan
 from ..data import merges
@@ -78,7 +78,7 @@ def _plan_without_containers(client: Client, desired: Desired, state: State, opt
     named = {name for step in desired.steps.values() for name in step["volumes"]} - {it[2] for it in folders}
     unmanaged = named - {it["Name"] for it in state.volumes} if folders else set()
     for answers in locate_volumes(Access(client, options.lenient, options.timeout), unmanaged).values():
-        for host in (it for it in answers if labels_of(it.get("Volume", {})).get(PROJECT) == desired.name):
+        for host in (it for it in answers if (read(it, "Volume.Labels") or {}).get(PROJECT) == desired.name):
             plan.findings += [checks.describe_lost_track(*folder, host["Hostname"]) for folder in folders]
     return plan
 

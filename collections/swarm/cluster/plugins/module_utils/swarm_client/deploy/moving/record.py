@@ -12,7 +12,8 @@ from dataclasses import asdict, dataclass, field, replace
 from ...api.answers import Json
 from ...api.client import Client, by_name
 from ...api.failover import write_once
-from ...resources.patch import labels_of
+from ...api.objects import Blob, list_blobs
+from ...api.parts import labels_of
 from ...rules.locks import name_lock
 from .project import Project
 
@@ -64,9 +65,9 @@ class RecordStore:
         self._client = client
         self._prefix = f"{name_lock(stack).rpartition('.')[0]}.move-"
 
-    def _list_versions(self) -> dict[int, Json]:
+    def _list_versions(self) -> dict[int, Blob]:
         """Return the configs by number. Those of a stack or an access key have labels, and are no records."""
-        listed = self._client.get("/configs", filters=by_name(self._prefix))
+        listed = list_blobs(self._client, "config", filters=by_name(self._prefix))
         suffixes = {it["Spec"]["Name"].removeprefix(self._prefix): it for it in listed if not labels_of(it)}
         return {int(suffix): config for suffix, config in suffixes.items() if suffix.isdecimal()}
 

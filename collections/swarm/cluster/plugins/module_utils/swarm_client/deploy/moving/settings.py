@@ -13,6 +13,8 @@ from dataclasses import dataclass
 from typing import Any, NamedTuple
 
 from ...api.answers import Json
+from ...api.parts import container_of, template_of, volume_options_of
+from ...api.schema import ContainerSpec, DNSConfig, HealthConfig, Limits, ServiceSpec, Ulimit
 from ...resources.patch import read
 from ...resources.service_values import capabilities
 from ...rules.folders import clean_path, is_inside
@@ -31,7 +33,7 @@ class _Pair:
     """A container, and the service that replaces it. `given` has the service's options."""
 
     container: Container
-    spec: Json
+    spec: ServiceSpec
     given: Json
     project: Project
 
@@ -44,11 +46,17 @@ class _Pair:
     def image(self, field: str) -> Any:
         return read(self.container.image, f"Config.{field}")
 
-    def task(self, field: str) -> Any:
-        return read(self.spec, f"TaskTemplate.ContainerSpec.{field}")
+    @property
+    def task(self) -> ContainerSpec:
+        return container_of(self.spec)
 
-    def limit(self, field: str) -> int:
-        return read(self.spec, f"TaskTemplate.Resources.Limits.{field}") or 0
+    @property
+    def limits(self) -> Limits:
+        return (template_of(self.spec).get("Resources") or {}).get("Limits") or {}
+
+    @property
+    def dns(self) -> DNSConfig:
+        return self.task.get("DNSConfig") or {}
 
 
 Values = tuple[object, object]
@@ -62,7 +70,7 @@ def _unquote(words: Iterable[str] | None) -> list[str]:
 def _read_programs(pair: _Pair) -> tuple[Values, Values]:
     """Return the entrypoints and the commands. An empty entrypoint only moves words from one to the other."""
     old_start, old_rest = [it for it in pair.config("Entrypoint") or () if it], pair.config("Cmd") or []
-    new_start, new_rest = _unquote(pair.task("Command")), _unquote(pair.task("Args"))
+    new_start, new_rest = _unquote(pair.task.get("Command")), _unquote(pair.task.get("Args"))
     if not new_start:
         new_start, new_rest = pair.image("Entrypoint") or [], new_rest or pair.image("Cmd") or []
     if old_start + old_rest == new_start + new_rest:
@@ -74,12 +82,12 @@ def _read_hostnames(pair: _Pair) -> Values:
     """Only a name that somebody has chosen counts."""
     old = pair.config("Hostname") or ""
     is_chosen = old and not _SHORT_ID.fullmatch(old) and pair.host("NetworkMode") != "host"
-    return old, (pair.task("Hostname") or "") if is_chosen else old
+    return old, (pair.task.get("Hostname") or "") if is_chosen else old
 
 
 def _read_extra_hosts(pair: _Pair) -> Values:
     old = (re.split("[:=]", entry, maxsplit=1) for entry in pair.host("ExtraHosts") or ())
-    new = (entry.split() for entry in pair.task("Hosts") or ())
+    new = (entry.split() for entry in pair.task.get("Hosts") or ())
     return {(name, address.strip("[]")) for name, address in old}, {(name, address) for address, name in new}
 
 
@@ -94,10 +102,10 @@ def _spell_security_option(option: str) -> str:
 
 
 def _read_security_options(pair: _Pair) -> Values:
-    privileges = pair.task("Privileges") or {}
+    privileges = pair.task.get("Privileges") or {}
     new = {f"no-new-privileges={str(bool(privileges.get('NoNewPrivileges'))).lower()}"}
-    new |= {"apparmor=unconfined"} if read(privileges, "AppArmor.Mode") == "disabled" else set()
-    new.add(f"seccomp={read(privileges, 'Seccomp.Mode') or 'default'}")
+    new |= {"apparmor=unconfined"} if (privileges.get("AppArmor") or {}).get("Mode") == "disabled" else set()
+    new.add(f"seccomp={(privileges.get('Seccomp') or {}).get('Mode') or 'default'}")
     for part, value in (privileges.get("SELinuxContext") or {}).items():
         new.add("label=disable" if part == "Disable" else f"label={part.lower()}:{value}")
     implied = {"no-new-privileges=false", "apparmor=docker-default", "seccomp=default"}
@@ -107,16 +115,16 @@ def _read_security_options(pair: _Pair) -> Values:
 
 
 def _read_ulimits(pair: _Pair) -> Values:
-    def index_limits(limits: list[Json] | None) -> dict[str, tuple[int, int]]:
+    def index_limits(limits: list[Ulimit] | None) -> dict[str, tuple[int, int]]:
         return {it["Name"]: (it["Soft"], it["Hard"]) for it in limits or ()}
 
     defaults = index_limits(pair.project.defaults.get("Ulimits"))
-    return defaults | index_limits(pair.host("Ulimits")), defaults | index_limits(pair.task("Ulimits"))
+    return defaults | index_limits(pair.host("Ulimits")), defaults | index_limits(pair.task.get("Ulimits"))
 
 
 def _read_name_servers(pair: _Pair) -> Values:
     given = pair.config("Labels").get(_GIVEN_DNS, "").split(",")
-    return [it for it in pair.host("Dns") or () if it not in given], pair.task("DNSConfig.Nameservers")
+    return [it for it in pair.host("Dns") or () if it not in given], pair.dns.get("Nameservers")
 
 
 def _spell_signal(signal: str | None) -> str:
@@ -135,7 +143,7 @@ def read_grace_seconds(container: Container) -> int:
 
 
 def _read_grace_periods(pair: _Pair) -> Values:
-    planned = pair.task("StopGracePeriod")
+    planned = pair.task.get("StopGracePeriod")
     return read_grace_seconds(pair.container), _GRACE_SECONDS if planned is None else planned // SECOND
 
 
@@ -147,29 +155,29 @@ def _read_shm_sizes(pair: _Pair) -> Values:
 def _read_cpus(pair: _Pair) -> Values:
     """Compose computes with less precision."""
     quota = max(pair.host("CpuQuota") or 0, 0) / (pair.host("CpuPeriod") or 100_000)
-    return round((pair.host("NanoCpus") or 0) / 1e9 or quota, 4), round(pair.limit("NanoCPUs") / 1e9, 4)
+    return round((pair.host("NanoCpus") or 0) / 1e9 or quota, 4), round((pair.limits.get("NanoCPUs") or 0) / 1e9, 4)
 
 
 def _read_tmpfs(pair: _Pair) -> Values:
     """A folder that travels as configs lies on a tmpfs too. mounts.py decides about the targets that have data."""
     old = [*(pair.host("Tmpfs") or ()), *(it["Target"] for it in pair.host("Mounts") or () if it["Type"] == "tmpfs")]
-    new = {clean_path(it["Target"]) for it in pair.task("Mounts") or () if it["Type"] == "tmpfs"}
+    new = {clean_path(it["Target"]) for it in pair.task.get("Mounts") or () if it["Type"] == "tmpfs"}
     sent = [clean_path(it["target"]) for it in pair.given["configs"]]
     below_files = {folder for folder in new if any(is_inside(it, folder) for it in sent)}
     before = set(map(clean_path, old))
     return before, new - (below_files - before) - {it["Destination"] for it in pair.container.mounts}
 
 
-def _spell_health_check(own: Json | None, of_image: Json | None) -> Json:
-    fields = {name: (own or {}).get(name) or (of_image or {}).get(name) for name in _HEALTH_FIELDS}
+def _spell_health_check(own: HealthConfig | None, of_image: HealthConfig | None) -> Json:
+    fields: Json = {name: (own or {}).get(name) or (of_image or {}).get(name) for name in _HEALTH_FIELDS}
     return fields if (fields["Test"] or ["NONE"])[0] != "NONE" else {}
 
 
-def has_same_health_check(container: Container, spec: Json) -> bool:
+def has_same_health_check(container: Container, spec: ServiceSpec) -> bool:
     """Return whether a service's tasks would be checked as the container is."""
     of_image = read(container.image, "Config.Healthcheck")
     old = _spell_health_check(read(container.inspected, "Config.Healthcheck"), of_image)
-    return old == _spell_health_check(read(spec, "TaskTemplate.ContainerSpec.Healthcheck"), of_image)
+    return old == _spell_health_check(container_of(spec).get("Healthcheck"), of_image)
 
 
 def _read_health_checks(pair: _Pair) -> Values:
@@ -204,7 +212,7 @@ def _read_secrets(pair: _Pair) -> Values:
     """Only a lost one counts. checks.py compares the contents."""
     old = {it["Destination"] for it in pair.container.mounts if is_inside(it["Destination"], SECRETS)}
     old.update(pair.container.written_secrets)
-    new = {posixpath.join(SECRETS, it["File"]["Name"]) for it in pair.task("Secrets") or ()}
+    new = {posixpath.join(SECRETS, it["File"]["Name"]) for it in pair.task.get("Secrets") or ()}
     new |= {it["target"] for it in (*pair.given["configs"], *pair.given["mounts"])}
     return old, {it for it in old if any(is_inside(target, it) for target in new)}
 
@@ -212,18 +220,19 @@ def _read_secrets(pair: _Pair) -> Values:
 def _read_mount_options(pair: _Pair) -> Values:
     """Compare how the same data is mounted. mounts.py decides about other data."""
     subpaths = {it["Target"]: read(it, "VolumeOptions.Subpath") for it in pair.host("Mounts") or ()}
-    planned = {(it.get("Source"), clean_path(it["Target"])): it for it in pair.task("Mounts") or ()}
+    planned = {(it.get("Source"), clean_path(it["Target"])): it for it in pair.task.get("Mounts") or ()}
     old, new = [], []
     for mount in pair.container.mounts:
         if successor := planned.get((name_source(mount), mount["Destination"])):
             old.append((mount["RW"], clean_path(subpaths.get(mount["Destination"]) or "")))
-            new.append((not successor.get("ReadOnly"), clean_path(read(successor, "VolumeOptions.Subpath") or "")))
+            new.append((not successor.get("ReadOnly"), clean_path(volume_options_of(successor).get("Subpath") or "")))
     return old, new
 
 
 def _read_log_drivers(pair: _Pair) -> Values:
     default = pair.project.engine.get("LoggingDriver") or "json-file"
-    return pair.host("LogConfig.Type") or default, read(pair.spec, "TaskTemplate.LogDriver.Name") or default
+    planned = template_of(pair.spec).get("LogDriver") or {}
+    return pair.host("LogConfig.Type") or default, planned.get("Name") or default
 
 
 class _Setting(NamedTuple):
@@ -232,55 +241,49 @@ class _Setting(NamedTuple):
     support: str = ""  # the field of /info without which the engine drops the setting
 
 
-def _read_inherited(config: str, task: str) -> Callable[[_Pair], Values]:
-    return lambda it: (it.config(config) or it.image(config), it.task(task) or it.image(config))
-
-
-def _read_plain(
-    host: str, task: str, spell: Callable[[Any], object] = lambda value: value
-) -> Callable[[_Pair], Values]:
-    return lambda it: (spell(it.host(host) or ()), spell(it.task(task) or ()))
+def _spell_capabilities(old: list[str] | None, new: list[str] | None) -> Values:
+    return set(capabilities(old or ())), set(capabilities(new or ()))
 
 
 def _read_folders(pair: _Pair) -> Values:
-    old, new = _read_inherited("WorkingDir", "Dir")(pair)
-    return clean_path(str(old or "/")), clean_path(str(new or "/"))
+    default = pair.image("WorkingDir") or "/"
+    return clean_path(pair.config("WorkingDir") or default), clean_path(pair.task.get("Dir") or default)
 
 
 def _read_stop_signals(pair: _Pair) -> Values:
-    return read_stop_signal(pair.container), _spell_signal(pair.task("StopSignal") or pair.image("StopSignal"))
+    return read_stop_signal(pair.container), _spell_signal(pair.task.get("StopSignal") or pair.image("StopSignal"))
 
 
 _SETTINGS = (
     _Setting("entrypoint", lambda it: _read_programs(it)[0]),
     _Setting("command", lambda it: _read_programs(it)[1]),
-    _Setting("user", _read_inherited("User", "User")),
+    _Setting("user", lambda it: (it.config("User") or it.image("User"), it.task.get("User") or it.image("User"))),
     _Setting("working_dir", _read_folders),
     _Setting("hostname", _read_hostnames),
     _Setting("extra_hosts", _read_extra_hosts),
-    _Setting("cap_add", _read_plain("CapAdd", "CapabilityAdd", lambda names: set(capabilities(names)))),
-    _Setting("cap_drop", _read_plain("CapDrop", "CapabilityDrop", lambda names: set(capabilities(names)))),
+    _Setting("cap_add", lambda it: _spell_capabilities(it.host("CapAdd"), it.task.get("CapabilityAdd"))),
+    _Setting("cap_drop", lambda it: _spell_capabilities(it.host("CapDrop"), it.task.get("CapabilityDrop"))),
     _Setting("privileged", lambda it: (it.host("Privileged"), it.given.get("privileged"))),
     _Setting("devices", _read_devices),
     _Setting("gpus", lambda it: (bool(it.host("DeviceRequests")), bool(it.given.get("gpus")))),
     _Setting("security_opt", _read_security_options),
-    _Setting("sysctls", _read_plain("Sysctls", "Sysctls")),
+    _Setting("sysctls", lambda it: (it.host("Sysctls"), it.task.get("Sysctls"))),
     _Setting("ulimits", _read_ulimits),
     _Setting("dns", _read_name_servers),
-    _Setting("dns_search", _read_plain("DnsSearch", "DNSConfig.Search")),
-    _Setting("dns_opt", _read_plain("DnsOptions", "DNSConfig.Options", set)),
-    _Setting("group_add", _read_plain("GroupAdd", "Groups", set)),
-    _Setting("read_only", _read_plain("ReadonlyRootfs", "ReadOnly")),
-    _Setting("init", _read_plain("Init", "Init")),
-    _Setting("oom_score_adj", _read_plain("OomScoreAdj", "OomScoreAdj")),
-    _Setting("tty", lambda it: (it.config("Tty"), it.task("TTY"))),
-    _Setting("stdin_open", lambda it: (it.config("OpenStdin"), it.task("OpenStdin"))),
+    _Setting("dns_search", lambda it: (it.host("DnsSearch"), it.dns.get("Search"))),
+    _Setting("dns_opt", lambda it: (set(it.host("DnsOptions") or ()), set(it.dns.get("Options") or ()))),
+    _Setting("group_add", lambda it: (set(it.host("GroupAdd") or ()), set(it.task.get("Groups") or ()))),
+    _Setting("read_only", lambda it: (it.host("ReadonlyRootfs"), it.task.get("ReadOnly"))),
+    _Setting("init", lambda it: (it.host("Init"), it.task.get("Init"))),
+    _Setting("oom_score_adj", lambda it: (it.host("OomScoreAdj"), it.task.get("OomScoreAdj"))),
+    _Setting("tty", lambda it: (it.config("Tty"), it.task.get("TTY"))),
+    _Setting("stdin_open", lambda it: (it.config("OpenStdin"), it.task.get("OpenStdin"))),
     _Setting("stop_signal", _read_stop_signals),
     _Setting("stop_grace_period", _read_grace_periods),
     _Setting("shm_size", _read_shm_sizes),
-    _Setting("mem_limit", lambda it: (max(it.host("Memory") or 0, 0), it.limit("MemoryBytes")), "MemoryLimit"),
+    _Setting("mem_limit", lambda it: (max(it.host("Memory") or 0, 0), it.limits.get("MemoryBytes")), "MemoryLimit"),
     _Setting("cpus", _read_cpus, "CpuCfsQuota"),
-    _Setting("pids_limit", lambda it: (max(it.host("PidsLimit") or 0, 0), it.limit("Pids")), "PidsLimit"),
+    _Setting("pids_limit", lambda it: (max(it.host("PidsLimit") or 0, 0), it.limits.get("Pids")), "PidsLimit"),
     _Setting("tmpfs", _read_tmpfs),
     _Setting("healthcheck", _read_health_checks),
     _Setting("network_mode", _read_network_modes),
@@ -294,7 +297,9 @@ _SETTINGS = (
 )
 
 
-def list_differences(containers: list[Container], spec: Json, given: Json, project: Project) -> dict[str, Container]:
+def list_differences(
+    containers: list[Container], spec: ServiceSpec, given: Json, project: Project
+) -> dict[str, Container]:
     """Return each key of a compose file in which a service differs from its containers, with the first of those."""
     found: dict[str, Container] = {}
     for container in containers:

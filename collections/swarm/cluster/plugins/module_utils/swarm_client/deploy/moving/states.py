@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from ...resources.patch import labels_of
+from ...api.parts import labels_of
 from ...rules.job_labels import CRON
 from ...rules.words import parse_stamp
 from ..changes import Plan

@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from typing import TypeVar
 
 from ...api.answers import Json
 from ...api.client import Client
 from ...api.errors import ClientError
+from ...api.objects import list_tasks
 from ...api.polling import Tell, ignore, poll
+from ...api.schema import VolumeInfo
 from ...api.waits import explain_wait
 from ...resources import volumes
 from ...resources.routes import HOST_LABEL, read_routes
@@ -21,6 +24,7 @@ from ..rollout.rolling import POLL, Rollout
 from ..state import make_stack_filter
 from .planning import Release
 
+Item = TypeVar("Item")
 SETTLE_SECONDS = 20
 """How long a deployment waits for the owners of volumes, and for certificates."""
 
@@ -58,7 +62,7 @@ def _await_results(deployment: Deployment, release: Release) -> None:
         outcome.warnings += _await_volumes(client, release.plan.volumes, tell)
     if any(folder["kind"] == CONTENT for folder in desired.folders):
         services = deployment.list_own_services()
-        tasks = client.get("/tasks", filters=make_stack_filter(desired.name))
+        tasks = list_tasks(client, filters=make_stack_filter(desired.name))
         outcome.warnings += writes.warn_of_lost_writes(services, tasks)
     built = {image["Id"] for image in deployment.images.found.values()}
     outcome.warnings += await_spares(client, release.state, deployment.options.timeout, built, tell)
@@ -71,24 +75,29 @@ def list_routed_services(desired: Desired) -> set[str]:
 
 def await_urls(client: Client, routed: set[str], wait: bool = True, tell: Tell = ignore) -> list[Json]:
     """Return the URLs of these services once the routers have their guards and certificates, or at the timeout."""
+
+    def list_own_urls() -> list[Json]:
+        return list_urls(read_routes(client)["Routes"], routed)
+
     with explain_wait(tell, "Waiting for the routes and their certificates."):
-        return _await_items(lambda: list_urls(read_routes(client)["Routes"], routed), "state", "pending", wait)
+        return _await_items(list_own_urls, lambda it: it["state"] == "pending", wait)
 
 
 def _await_volumes(client: Client, names: set[str], tell: Tell) -> list[str]:
     """Return the problems of these volumes once the cluster has found their data, or at the timeout."""
 
-    def list_volumes() -> list[Json]:
+    def list_volumes() -> list[VolumeInfo]:
         return [volume for volume in volumes.list_managed_volumes(client) if volume["Name"] in names]
 
     with explain_wait(tell, "Waiting until the cluster has found the data of the volumes."):
-        return [it["Problem"] for it in _await_items(list_volumes, "State", "searching") if it.get("Problem")]
+        found = _await_items(list_volumes, lambda it: it["State"] == "searching")
+    return [it["Problem"] for it in found if it.get("Problem")]
 
 
-def _await_items(ask: Callable[[], list[Json]], key: str, busy: str, wait: bool = True) -> list[Json]:
+def _await_items(ask: Callable[[], list[Item]], is_busy: Callable[[Item], bool], wait: bool = True) -> list[Item]:
     """Return the items as soon as none is busy, or at the timeout."""
     for _waited in poll(SETTLE_SECONDS if wait else 0, POLL):
         items = ask()
-        if all(item[key] != busy for item in items):
+        if not any(map(is_busy, items)):
             break
     return items

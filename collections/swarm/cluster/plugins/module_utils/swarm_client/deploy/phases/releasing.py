@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from functools import partial
 
+from ...api.objects import inspect_node
 from ...resources.history import Recorder
 from ...rules.label_rules import IGNORED
 from ..data import folder_reading
@@ -47,7 +48,7 @@ def _find_builder(deployment: Deployment) -> Builder:
     if deployment.options.builder == LOCAL:
         return build_image
     host = deployment.options.builder or client.get("/info")["Swarm"]["NodeID"]
-    return limit_builder(build_image, client, client.get(f"/nodes/{host}"), deployment.outcome.warnings)
+    return limit_builder(build_image, client, inspect_node(client, host), deployment.outcome.warnings)
 
 
 def apply_release(deployment: Deployment, rollout: Rollout, lock: Lock) -> None:

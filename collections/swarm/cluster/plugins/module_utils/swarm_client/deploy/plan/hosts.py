@@ -9,8 +9,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from ...api.answers import Json
-from ...resources.patch import read
+from ...api.parts import hostname_of, node_state_of
+from ...api.schema import Node, Service, ServiceSpec
 from ...resources.service_values import mode_of
 from ...rules.findings import Finding
 from ..changes import INVALID, NO_DATA, UNSHARED, Plan
@@ -76,7 +76,7 @@ def choose_hosts(desired: Desired, state: State, pinned: dict[str, str], plan: P
     return hosts
 
 
-def _list_mount_sources(spec: Json | None) -> list[str]:
+def _list_mount_sources(spec: ServiceSpec | None) -> list[str]:
     return [mount["Source"] for mount in list_mounts(spec) if mount.get("Source", "/") != "/"]
 
 
@@ -100,13 +100,13 @@ def _find_required_hosts(
             host := _find_current_host(service, state)
         ):
             yield host, f"{used[0]} of {name}"
-    known = {read(node, "Description.Hostname") for node in state.nodes}
+    known = set(map(hostname_of, state.nodes)) - {""}
     in_use = [it for service in state.services.values() for it in _list_mount_sources(service["Spec"])]
-    for name, service in state.departed.items():  # the stack was taken down, perhaps through another manager
+    for name, kept in state.departed.items():  # the stack was taken down, perhaps through another manager
         used = _find_shared_resources(
-            [it for it in local if not _find_shared_resources([it], in_use)], _list_mount_sources(service["Spec"])
+            [it for it in local if not _find_shared_resources([it], in_use)], _list_mount_sources(kept["Spec"])
         )
-        if used and (host := read_fixed_host(service["Spec"])) in known:
+        if used and (host := read_fixed_host(kept["Spec"])) in known:
             yield host, f"{used[0]} of {name}"
     for name in local:
         if len(having := [it["Hostname"] for it in state.volume_hosts.get(name, []) if "Volume" in it]) == 1:
@@ -135,12 +135,12 @@ def _warn_of_split_group(group: list[str], desired: Desired, hosts: dict[str, st
                 break
 
 
-def _find_current_host(service: Json | None, state: State) -> str:
+def _find_current_host(service: Service | None, state: State) -> str:
     if service is None or mode_of(service["Spec"]).startswith("global"):
         return ""
     tasks = [task for task in state.list_tasks(service) if task.get("NodeID")]
     tasks.sort(key=lambda task: (task["Status"]["State"] == "running", task["Version"]["Index"]))
-    names = {node["ID"]: str(read(node, "Description.Hostname")) for node in state.nodes}
+    names = {node["ID"]: hostname_of(node) for node in state.nodes}
     return read_fixed_host(service["Spec"]) or (names.get(tasks[-1]["NodeID"], "") if tasks else "")
 
 
@@ -149,14 +149,14 @@ def _choose_suitable_host(home: str, group: list[str], desired: Desired, state: 
     nodes = state.nodes
     for short in group:
         nodes = platforms.select_service_nodes(nodes, short, desired, state)
-    is_suited = any(read(node, "Description.Hostname") == home for node in nodes)
+    is_suited = any(hostname_of(node) == home for node in nodes)
     return home if is_suited else _choose_default_host(nodes, state) or home
 
 
-def _choose_default_host(nodes: list[Json], state: State) -> str:
+def _choose_default_host(nodes: list[Node], state: State) -> str:
     usable = [
-        (node["ID"] != state.manager, str(read(node, "Description.Hostname")))
+        (node["ID"] != state.manager, hostname_of(node))
         for node in nodes
-        if read(node, "Spec.Availability") == "active" and read(node, "Status.State") == "ready"
+        if node.get("Spec", {}).get("Availability") == "active" and node_state_of(node) == "ready"
     ]
     return min(usable)[1] if usable else ""

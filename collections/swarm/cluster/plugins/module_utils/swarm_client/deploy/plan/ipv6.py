@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from ...api.answers import Json
-from ...resources.patch import labels_of, read
+from ...api.parts import labels_of, ports_of
+from ...api.schema import ServiceSpec
 from ...resources.publications import list_port_addresses
 from ...rules import levels
 from ...rules.ipv6_ports import LABEL, MAX_PORTS, PROTOCOLS, YES, format_port
@@ -19,7 +19,7 @@ from ..desired import Desired
 from ..state import State
 
 
-def choose_ipv6_label(short: str, spec: Json, desired: Desired, state: State) -> dict[str, str]:
+def choose_ipv6_label(short: str, spec: ServiceSpec, desired: Desired, state: State) -> dict[str, str]:
     """Return the label that a service gets besides those of its file. `spec` is its planned spec without that."""
     if state.level < levels.IPV6_PORTS or LABEL in labels_of(spec):
         return {}
@@ -33,24 +33,24 @@ def choose_ipv6_label(short: str, spec: Json, desired: Desired, state: State) ->
     return {LABEL: "true" if wanted == _list_open_ports(spec) else ",".join(sorted(wanted))}
 
 
-def _list_open_ports(spec: Json) -> set[str]:
+def _list_open_ports(spec: ServiceSpec) -> set[str]:
     """Return the ingress ports that are open on all IPv4 addresses, and that a proxy can carry."""
     found = set()
-    for port in read(spec, "EndpointSpec.Ports") or []:
+    for port in ports_of(spec):
         protocol = port.get("Protocol") or "tcp"
         if port.get("PublishMode") != "host" and protocol in PROTOCOLS and not list_port_addresses(spec, port):
             found.add(format_port(port.get("PublishedPort"), port.get("TargetPort") or 0, protocol))
     return found
 
 
-def _list_ipv6_ports(spec: Json) -> set[str]:
+def _list_ipv6_ports(spec: ServiceSpec) -> set[str]:
     """Return the ports that a spec's label opens over IPv6."""
     entries = [entry.strip().lower() for entry in labels_of(spec).get(LABEL, "").split(",")]
     listed = {entry if "/" in entry else f"{entry}/tcp" for entry in entries}
     return _list_open_ports(spec) if entries[0] in YES else _list_open_ports(spec) & listed
 
 
-def _list_compose_ports(short: str, spec: Json, desired: Desired) -> set[str]:
+def _list_compose_ports(short: str, spec: ServiceSpec, desired: Desired) -> set[str]:
     """Return the ports that Compose would open over IPv6."""
     return _list_open_ports(spec).difference(desired.steps[short].get("ipv4_ports", ()))
 

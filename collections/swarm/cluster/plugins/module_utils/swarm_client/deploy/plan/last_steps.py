@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+from ...api.parts import labels_of
 from ...resources import history
-from ...resources.patch import labels_of, read
+from ...resources.patch import read
 from ...resources.routes import HOST_LABEL
 from .. import progress
 from ..changes import DeclareService, Plan

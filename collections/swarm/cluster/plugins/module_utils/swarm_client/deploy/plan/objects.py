@@ -4,10 +4,13 @@ from __future__ import annotations
 
 import base64
 from collections.abc import Iterable, Iterator
+from typing import cast
 
 from ...api.answers import Json
+from ...api.objects import Blob
+from ...api.parts import labels_of, volume_options_of
+from ...api.schema import Service, ServiceSpec
 from ...resources import blobs, networks
-from ...resources.patch import labels_of, read
 from ...resources.stack import KINDS, NAMESPACE
 from ...rules.findings import Finding, Kind, Severity
 from ..changes import INVALID, NOT_APPLIED, CreateBlob, CreateNetwork, Plan, RelabelBlob, Remove
@@ -48,9 +51,13 @@ def find_missing_externals(desired: Desired, state: State) -> Iterator[tuple[str
         mounted = {it.get("key") for given in desired.services.values() for it in given.get(f"{kind}s") or ()}
         for key, entry in entries.items():
             is_needed = kind == "network" or key in mounted or not desired.stack_file
-            name = entry["name"] if kind == "network" else blobs.resolve_name(entry["name"], found)
+            name = entry["name"] if kind == "network" else _resolve_blob(kind, entry["name"], state)
             if entry["external"] and is_needed and name not in found:
                 yield desired.places[f"{kind}s/{key}"], kind, name
+
+
+def _resolve_blob(kind: str, name: str, state: State) -> str:
+    return blobs.resolve_name(name, cast(dict[str, Json], state.blobs[kind]))  # blobs.py predates the types
 
 
 def _require_externals(desired: Desired, state: State, plan: Plan) -> None:
@@ -90,7 +97,7 @@ def _plan_network(entry: Json, place: str, stack_file: bool, state: State, plan:
         plan.warn(NOT_APPLIED, name, text)
 
 
-def _describe_ignored_setting(mount: Json, current: Json | None, state: State) -> str:
+def _describe_ignored_setting(mount: Json, current: ServiceSpec | None, state: State) -> str:
     """Return a warning if a mount's driver, options or labels would have no effect; otherwise "".
 
     An engine uses a volume that exists as it is, whatever the mount says."""
@@ -107,7 +114,7 @@ def _describe_ignored_setting(mount: Json, current: Json | None, state: State) -
             f"volume {name} exists on {', '.join(hosts)} with another driver or other options, and tasks there use it "
             f"as it is. Give it another name, or remove it on those hosts."
         )
-    before = [read(it, "VolumeOptions.Labels") for it in list_mounts(current) if it.get("Source") == name]
+    before = [volume_options_of(it).get("Labels") for it in list_mounts(current) if it.get("Source") == name]
     return f"volume {name} exists, so it keeps its old labels" if before and mount["labels"] not in before else ""
 
 
@@ -118,15 +125,19 @@ def _plan_blob(kind: str, key: str, desired: Desired, state: State, options: Opt
     share the numbers, but each project has its own versions."""
     entry = desired.get_blobs(kind)[key]
     if entry["external"]:
-        return blobs.resolve_name(entry["name"], state.blobs[kind])
+        return _resolve_blob(kind, entry["name"], state)
     data, templating = base64.b64decode(desired.contents[f"{kind}s/{key}"]), "golang" if entry["template"] else ""
-    versions = [(0, {}), *blobs.versions(entry["name"], state.blobs[kind].values(), state.stack)]
+    versions: list[tuple[int, Blob]] = [
+        (0, {}),
+        *blobs.versions(entry["name"], state.blobs[kind].values(), state.stack),
+    ]
     is_usable = _is_shared_version if desired.stack_file else _is_own_version
     own = [it for it in versions if is_usable(kind, it[1], state)]
     newest = own[-1][1] if options.versioned else state.blobs[kind].get(entry["name"], {})
 
-    def compare(version: Json) -> str:
-        is_comparable = version and (desired.stack_file or (read(version, "Spec.Templating.Name") or "") == templating)
+    def compare(version: Blob) -> str:
+        driver = version.get("Spec", {}).get("Templating", {}).get("Name", "")
+        is_comparable = version and (desired.stack_file or driver == templating)
         return str(blobs.compare(kind, version, data) if is_comparable else blobs.DIFFERENT)
 
     # After a failed update or a rollback, services may run an older version that has this content.
@@ -162,15 +173,15 @@ def _plan_blob(kind: str, key: str, desired: Desired, state: State, options: Opt
     return name
 
 
-def _is_shared_version(kind: str, version: Json, state: State) -> bool:
+def _is_shared_version(kind: str, version: Blob, state: State) -> bool:
     """Return whether a stack file may use this version. Stack files share what they name alike, but not a name that
     only happens to fit two stacks."""
-    owner, name = labels_of(version).get(NAMESPACE, state.stack), read(version, "Spec.Name") or ""
+    owner, name = labels_of(version).get(NAMESPACE, state.stack), version.get("Spec", {}).get("Name", "")
     fits_both = owner != state.stack and name.startswith(f"{owner}_") and name.startswith(f"{state.stack}_")
     return not fits_both or bool(blobs.users_of(kind, version, state.services.values()))
 
 
-def _is_own_version(kind: str, version: Json, state: State) -> bool:
+def _is_own_version(kind: str, version: Blob, state: State) -> bool:
     """Return whether a version of a secret or config belongs to this stack.
 
     A version without a stack counts too, unless it is a secret of unknown content that no service of this stack
@@ -183,7 +194,7 @@ def _is_own_version(kind: str, version: Json, state: State) -> bool:
     return bool(blobs.users_of(kind, version, state.services.values()))
 
 
-def is_backup_password(secret: str, services: Iterable[Json]) -> bool:
+def is_backup_password(secret: str, services: Iterable[Service | ServiceSpec]) -> bool:
     """Return whether a secret is a version of a service's backup password.
 
     A former version may be the only password that opens the backups."""
@@ -198,16 +209,25 @@ def plan_removals(desired: Desired, state: State, names: Names, options: Options
     future += [{"Spec": change.spec} for change in plan.services.values()]
     wanted = {kind: set(names[f"{kind}s"].values()) for kind in KINDS}
     wanted["network"] = {entry["name"] for entry in desired.networks.values()}
-    for kind, items in (*state.blobs.items(), ("network", state.networks if options.prune else {})):
-        for name in (name for name, item in items.items() if state.is_own(item) and name not in wanted[kind]):
-            item = items[name]
-            users = networks.users_of(item["Id"], future) if kind == "network" else blobs.users_of(kind, item, future)
-            opens_backups = name in state.backup_passwords or (
-                not desired.stack_file and is_backup_password(name, future)
-            )
-            if kind == "secret" and desired.services and opens_backups:
-                continue
-            if not users or not desired.services:  # the removal of a stack fails if something must stay
-                plan.changes.append(Remove(kind, name, item))
-            elif desired.stack_file:
-                plan.warn(NOT_APPLIED, name, f"{kind} {name} was kept: it is in use by {', '.join(users)}")
+    for removal, users in list_removals(state, future):
+        kind, name = removal.kind, removal.name
+        if name in wanted[kind] or (kind == "network" and not options.prune):
+            continue
+        opens_backups = name in state.backup_passwords or (not desired.stack_file and is_backup_password(name, future))
+        if kind == "secret" and desired.services and opens_backups:
+            continue
+        if not users or not desired.services:  # the removal of a stack fails if something must stay
+            plan.changes.append(removal)
+        elif desired.stack_file:
+            plan.warn(NOT_APPLIED, name, f"{kind} {name} was kept: it is in use by {', '.join(users)}")
+
+
+def list_removals(state: State, services: list[Service]) -> Iterator[tuple[Remove, list[str]]]:
+    """Yield the removal of each secret, config and network of the stack, with its users among these services."""
+    for kind, items in state.blobs.items():
+        for name, blob in items.items():
+            if state.is_own(blob):
+                yield Remove(kind, name, blob), blobs.users_of(kind, blob, services)
+    for name, network in state.networks.items():
+        if state.is_own(network):
+            yield Remove("network", name, network), networks.users_of(network["Id"], services)

@@ -6,8 +6,9 @@ import itertools
 from collections.abc import Iterator
 
 from ...api.answers import Json
+from ...api.parts import labels_of
+from ...api.schema import Service
 from ...resources import history, volumes
-from ...resources.patch import labels_of, read
 from ...resources.service_values import mode_of
 from ...resources.stack_successors import (
     PRUNE,
@@ -184,7 +185,7 @@ def _plan_storage(desired: Desired, state: State, untouched: set[str], plan: Pla
         found[short]["labels"] = {**found[short]["labels"], volumes.LABEL: label}
     companions = storage.list_companions(all_managed, owners or {}) if state.level >= levels.COMPANION_VOLUMES else {}
     for short, params in found.items():
-        present = read(specs.get(short), "Labels") or {}  # it stays, or the next deployment would change the service
+        present = labels_of(specs.get(short, {}))  # it stays, or the next deployment would change the service
         if beside := companions.get(short) or present.get(storage.BESIDE):
             params["labels"] = {**params["labels"], storage.BESIDE: beside}
     for short, host in hosts.choose_hosts(desired, state, decision.pinned, plan).items():
@@ -206,7 +207,7 @@ def order_services(needs: Needs, declared: dict[str, DeclareService]) -> Needs:
     return sort_needs(needs)
 
 
-def add_services(declared: list[DeclareService], orphans: dict[str, Json], options: Options, plan: Plan) -> None:
+def add_services(declared: list[DeclareService], orphans: dict[str, Service], options: Options, plan: Plan) -> None:
     """Add the changes in their order, and the removals of the services that the stack should no longer have."""
     removals = []
     for name, orphan in orphans.items():
@@ -232,7 +233,7 @@ def _explain_restarts(desired: Desired, state: State, plan: Plan) -> None:
         short: state.find_service(short) for short, it in desired.services.items() if "restart_config" not in it
     }
     for short, service in unstated.items():
-        if service and any(read(task, "Status.State") == "complete" for task in state.list_tasks(service)):
+        if service and any(task["Status"]["State"] == "complete" for task in state.list_tasks(service)):
             text = (
                 f"the service has exited with code 0, and the cluster runs it again each time. {_ONCE}, or else "
                 "restart: always."

@@ -11,7 +11,8 @@ from collections.abc import Iterator
 from urllib.parse import quote, unquote
 
 from ...api.answers import Json
-from ...resources.patch import labels_of, read
+from ...api.parts import container_of, labels_of
+from ...api.schema import ServiceSpec
 from ...rules import levels
 from ...rules.file_owners import OWNERS, PRIVATE
 from ...rules.folders import clean_path
@@ -58,7 +59,7 @@ def apply_file_owners(short: str, given: Json, state: State, plan: Plan) -> Json
     return found
 
 
-def _read_choice(labels: Json) -> bool | None:
+def _read_choice(labels: dict[str, str]) -> bool | None:
     return labels[PRIVATE].strip().lower() in ("true", "1", "yes") if PRIVATE in labels else None
 
 
@@ -67,9 +68,10 @@ def _has_defaults(entry: Json) -> bool:
     return (entry["uid"], entry["gid"]) == ("0", "0") and entry["mode"] in ("0444", "0555")
 
 
-def _list_open_files(spec: Json) -> Iterator[str]:
+def _list_open_files(spec: ServiceSpec) -> Iterator[str]:
+    container = container_of(spec)
     for option, folder in _FOLDERS.items():
-        for reference in read(spec, f"TaskTemplate.ContainerSpec.{option.title()}") or ():
+        for reference in (container.get("Secrets") if option == "secrets" else container.get("Configs")) or ():
             if (file := reference.get("File")) and file["Mode"] & stat.S_IROTH:
                 yield clean_path(posixpath.join(folder, file["Name"]))
 

@@ -6,8 +6,8 @@ each one whose first data has been replaced.
 
 from __future__ import annotations
 
-from ...api.answers import Json
-from ...resources.patch import labels_of, read
+from ...api.parts import labels_of, replicas_of
+from ...api.schema import ServiceSpec
 from .. import progress
 from ..desired import Desired
 from ..state import State, list_mounts
@@ -15,13 +15,13 @@ from ..state import State, list_mounts
 DATA_LABEL = "swarm.deploy.data"
 
 
-def follows_data(spec: Json) -> bool:
+def follows_data(spec: ServiceSpec) -> bool:
     """Return whether a deployment runs this service to its end."""
-    is_active = read(spec, "Mode.Replicated.Replicas") != 0 and progress.CRON_LABEL not in labels_of(spec)
+    is_active = replicas_of(spec) != 0 and progress.CRON_LABEL not in labels_of(spec)
     return is_active and progress.runs_once({"Spec": spec})
 
 
-def make_data_label(current: Json | None, state: State) -> str:
+def make_data_label(current: ServiceSpec | None, state: State) -> str:
     """Return the label for the stack's present data. It changes only if a volume has new data."""
     pairs = (entry.partition("=") for entry in labels_of(current or {}).get(DATA_LABEL, "").split(",") if entry)
     seen = {name: generation for name, _sign, generation in pairs}

@@ -6,10 +6,9 @@ import copy
 import enum
 import re
 
-from ...api.answers import Json
-from ...resources.patch import erase, labels_of, read
+from ...api.parts import container_of, labels_of, ports_of, replicas_of, spec_of, template_of
+from ...api.schema import ServiceSpec
 from ...resources.routes import HOST_LABEL
-from ...resources.service import IMAGE
 from ...resources.service_values import mode_of
 from ..changes import DeclareService
 from ..progress import CRON_LABEL
@@ -18,7 +17,6 @@ NEW_BUILD = " (new build)"
 """Follows the name of an image that is not built yet."""
 _TASK_LABEL = re.compile(r"swarm\.(task\.(devices|privileged|pid|ipc|shm_size|runtime|gpus|socket|links)|publish\..+)")
 _LISTENER_LABEL = re.compile(r"swarm\.http\.(routes\.[^.]+\.)?(port|protocol)")
-_PLACEMENT = "TaskTemplate.Placement"
 
 
 class Restart(enum.Enum):
@@ -32,8 +30,8 @@ class Restart(enum.Enum):
 
 def predict_restart(change: DeclareService) -> Restart:
     """Return whether the change replaces running tasks, or runs a job again."""
-    old, new = read(change.current, "Spec"), change.spec
-    if old is None or CRON_LABEL in labels_of(new) or starts_or_stops(change):
+    old, new = spec_of(change.current), change.spec
+    if not old or CRON_LABEL in labels_of(new) or starts_or_stops(change):
         return Restart.NO
     is_unbuilt = str(change.after.get("image")).endswith(NEW_BUILD)
     if mode_of(new).endswith("-job") and change.after.keys() != {"image"}:
@@ -44,12 +42,13 @@ def predict_restart(change: DeclareService) -> Restart:
         return Restart.IF_IMAGE_CHANGES
     is_routed = all(HOST_LABEL in labels_of(spec) for spec in (old, new))
     has_other_listeners = is_routed and _select_labels(old, _LISTENER_LABEL) != _select_labels(new, _LISTENER_LABEL)
-    return Restart.IF_UNSUITED if has_other_listeners or read(old, _PLACEMENT) != read(new, _PLACEMENT) else Restart.NO
+    has_other_placement = template_of(old).get("Placement") != template_of(new).get("Placement")
+    return Restart.IF_UNSUITED if has_other_listeners or has_other_placement else Restart.NO
 
 
 def starts_or_stops(change: DeclareService) -> bool:
     """Return whether the service has no replicas before the change, or after it."""
-    return any(read(spec, "Mode.Replicated.Replicas") == 0 for spec in (read(change.current, "Spec"), change.spec))
+    return 0 in (replicas_of(spec_of(change.current)), replicas_of(change.spec))
 
 
 def needs_double_room(change: DeclareService) -> bool:
@@ -59,15 +58,15 @@ def needs_double_room(change: DeclareService) -> bool:
     return is_at_once and predict_restart(change) is not Restart.NO
 
 
-def _extract_task(spec: Json, without_image: bool) -> tuple[object, ...]:
+def _extract_task(spec: ServiceSpec, without_image: bool) -> tuple[object, ...]:
     """Return the parts of a spec that cannot change in a running task."""
     spec = copy.deepcopy(spec)
-    erase(spec, _PLACEMENT)
+    template_of(spec).pop("Placement", None)
     if without_image:
-        erase(spec, IMAGE)
-    endpoint = read(spec, "EndpointSpec.Mode") or "vip", read(spec, "EndpointSpec.Ports") or []
+        container_of(spec).pop("Image", None)
+    endpoint = (spec.get("EndpointSpec") or {}).get("Mode") or "vip", ports_of(spec)
     return spec.get("TaskTemplate"), endpoint, _select_labels(spec, _TASK_LABEL)
 
 
-def _select_labels(spec: Json, pattern: re.Pattern[str]) -> Json:
+def _select_labels(spec: ServiceSpec, pattern: re.Pattern[str]) -> dict[str, str]:
     return {name: value for name, value in labels_of(spec).items() if pattern.fullmatch(name)}

@@ -11,8 +11,9 @@ from dataclasses import replace
 
 from ...api.answers import Json
 from ...api.errors import ClientError
+from ...api.parts import labels_of, replicas_of
+from ...api.schema import ServiceSpec
 from ...resources import blobs, volumes
-from ...resources.patch import labels_of, read
 from ...resources.stack_successors import PRUNE, find_shared_data
 from ...rules.findings import Finding, Kind, Severity
 from ..changes import Plan
@@ -121,8 +122,8 @@ def _refuse_renames(whole: Desired, state: State, plan: Plan) -> Iterator[Findin
                 yield Finding(PARTIAL, old, fact, f"Deploy all services, with {PRUNE}.")
 
 
-def _has_replicas(spec: Json | None) -> bool:
-    return spec is not None and read(spec, "Mode.Replicated.Replicas") != 0
+def _has_replicas(spec: ServiceSpec | None) -> bool:
+    return spec is not None and replicas_of(spec) != 0
 
 
 def _explain_ties(other: str, whole: Desired, state: State, plan: Plan) -> Iterator[str]:

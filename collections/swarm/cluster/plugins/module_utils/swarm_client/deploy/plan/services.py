@@ -2,11 +2,16 @@
 
 from __future__ import annotations
 
+import copy
+from typing import cast
+
 from ...api.answers import Json
+from ...api.parts import container_of, image_of, labels_of, template_of, update_state_of
+from ...api.schema import Service, ServiceSpec
 from ...resources import patch, volumes
-from ...resources.patch import labels_of, read, write
+from ...resources.patch import read
 from ...resources.registry_logins import LOGIN_LABEL
-from ...resources.service import IMAGE, PLATFORMS, REFERENCES, force, reference_to, service_plan, stays_on_registry
+from ...resources.service import REFERENCES, force, reference_to, service_plan, stays_on_registry
 from ...resources.service_values import image_name
 from ...resources.stack import PAUSED, full_params
 from ...rules import levels
@@ -33,7 +38,7 @@ def plan_service(
     params, present = _resolve_params(short, given, names, desired, state), labels_of(current or {})
     _add_links(short, params, desired, state)
     repeat = (repeat or find_repeat_reason(service, state)) if service else None
-    planned = _plan_spec(name, params, current, state.images[short]).wanted
+    planned = read_wanted(_plan_spec(name, params, current, state.images[short]))
     params["labels"].update(choose_ipv6_label(short, planned, desired, state))
     if reruns.follows_data(planned):
         if label := reruns.make_data_label(current, state):
@@ -83,7 +88,7 @@ def _declare_with_monitor(short: str, params: Json, repeat: Repeat | None, state
 
 def plan_stack_service(short: str, names: Names, desired: Desired, state: State) -> DeclareService | None:
     """Return the change for a service of a stack file; None if it needs none."""
-    is_paused = read(state.find_service(short), "UpdateStatus.State") in PAUSED
+    is_paused = update_state_of(state.find_service(short)) in PAUSED
     params = _resolve_params(short, desired.services[short], names, desired, state)
     return _declare_service(short, params, Repeat.PAUSED if is_paused else None, state, is_old_job=False)
 
@@ -111,16 +116,17 @@ def _declare_service(
 ) -> DeclareService | None:
     name, service, current = state.to_full_name(short), state.find_service(short), state.find_spec(short)
     change, login = _plan_spec(name, params, current, state.images[short]), state.images[short].login
+    spec = read_wanted(change)
     if login and login != labels_of(current or {}).get(LOGIN_LABEL) and (change.changed or not is_old_job):
-        change.wanted["Labels"][LOGIN_LABEL], change.after["registry_auth"] = login, "(new credentials)"
-    elif not login and not stays_on_registry(read(change.wanted, IMAGE), current):
-        change.wanted["Labels"].pop(LOGIN_LABEL, None)
+        spec["Labels"][LOGIN_LABEL], change.after["registry_auth"] = login, "(new credentials)"
+    elif not login and not stays_on_registry(image_of(spec), dict(current) if current else None):
+        spec["Labels"].pop(LOGIN_LABEL, None)
     before, after = dict(change.before), dict(change.after)
     if repeat is Repeat.PAUSED and change.changed:  # any update ends the pause
         repeat = None
     if repeat:
         force(change)
-    return DeclareService(short, name, change.wanted, service, before, after, repeat) if change.changed else None
+    return DeclareService(short, name, spec, service, before, after, repeat) if change.changed else None
 
 
 def _resolve_ids(params: Json, state: State) -> Json:
@@ -145,7 +151,7 @@ def _add_links(short: str, params: Json, desired: Desired, state: State) -> None
     links = [link for step in (desired.whole or desired).steps.values() for link in step["links"].items()]
     aliases = [alias for alias, target in links if target == short]
     if state.level >= levels.COMPOSE_TASKS:
-        joined = read(state.find_spec(short), "TaskTemplate.Networks") or []
+        joined = template_of(state.find_spec(short)).get("Networks") or []
         kept = {alias for it in joined for alias in it.get("Aliases") or []} - {a for a, it in links if it != short}
         aliases = [alias for alias in aliases if alias in kept]
         if own := [
@@ -159,21 +165,33 @@ def _add_links(short: str, params: Json, desired: Desired, state: State) -> None
         ]
 
 
-def _plan_spec(name: str, params: Json, current: Json | None, image: Image) -> patch.Plan:
-    old, unbuilt = read(current, IMAGE), image_name(params["image"])
+def _plan_spec(name: str, params: Json, current: ServiceSpec | None, image: Image) -> patch.Plan:
+    old, unbuilt = container_of(current).get("Image"), image_name(params["image"])
     if old and all(it.startswith(BUILDS) for it in (old, image.reference or old)):  # that name is not the declared one
         params = {**params, "image": old.partition("@")[0]}
     change: patch.Plan = service_plan(name, params, current, whole=True)
     if image.reference != old:
-        write(change.wanted, IMAGE, image.reference or unbuilt)
+        template = read_wanted(change)["TaskTemplate"]
+        template["ContainerSpec"]["Image"] = image.reference or unbuilt
         if "image" not in change.after or not image.reference:
             change.before["image"], change.after["image"] = old, image.reference or unbuilt + NEW_BUILD
         if image.platforms and read(params, "placement.platforms") is None:
-            write(change.wanted, PLATFORMS, image.platforms)
+            template.setdefault("Placement", {})["Platforms"] = image.platforms
     return change
 
 
-def find_repeat_reason(service: Json, state: State) -> Repeat | None:
+def read_wanted(change: patch.Plan) -> ServiceSpec:
+    """Return the spec in a plan of the table of options, which has no types."""
+    return cast(ServiceSpec, change.wanted)
+
+
+def force_new_tasks(spec: ServiceSpec) -> ServiceSpec:
+    """Return a copy of the spec that replaces all tasks."""
+    force(change := patch.Plan(copy.deepcopy(dict(spec))))
+    return read_wanted(change)
+
+
+def find_repeat_reason(service: Service, state: State) -> Repeat | None:
     """Return why a service needs new tasks even with the same spec."""
     if progress.CRON_LABEL in labels_of(service):
         return None
@@ -184,4 +202,4 @@ def find_repeat_reason(service: Json, state: State) -> Repeat | None:
     may_have_stopped = ended and state.level >= levels.COMPOSE_TASKS and not progress.runs_once(service)
     if may_have_stopped or (ended and progress.is_server(service)):
         return Repeat.STOPPED
-    return Repeat.PAUSED if not ended and read(service, "UpdateStatus.State") in PAUSED else None
+    return Repeat.PAUSED if not ended and update_state_of(service) in PAUSED else None

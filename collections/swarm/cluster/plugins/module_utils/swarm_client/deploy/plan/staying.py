@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from ...api.answers import Json
-from ...resources.patch import labels_of, read
 from ...resources.service import IMAGE
+from ...api.parts import image_of
+from ...api.schema import KeptService, ServiceSpec
 from ...resources.stack_successors import list_common_data
 from ...rules.route_labels import only_adds_guards
 from .. import progress
@@ -17,7 +18,7 @@ INITIALISING = "it is still initialising its data"
 
 
 def find_staying(
-    state: State, former: dict[str, Json], actions: Mapping[str, str], built: Mapping[str, str]
+    state: State, former: dict[str, KeptService], actions: Mapping[str, str], built: Mapping[str, str]
 ) -> dict[str, str]:
     """Return why each such service stays. `former` are the services before the release, `actions` the values of
     `failure_action` that the files state, and `built` the base image, or "", of each service that the project builds.
@@ -26,7 +27,7 @@ def find_staying(
     specs = [it["Spec"] for it in state.services.values()]
     for name, service in state.services.items():
         spec, action = service["Spec"], actions.get(name, "")
-        if spec == read(former.get(name), "Spec"):
+        if spec == former.get(name, {}).get("Spec"):
             continue
         if action in ("pause", "continue"):
             reasons[name] = f"its failure_action is {action}"
@@ -41,7 +42,7 @@ def find_staying(
     return reasons
 
 
-def find_newly_guarded(state: State, former: dict[str, Json]) -> dict[str, str]:
+def find_newly_guarded(state: State, former: dict[str, KeptService]) -> dict[str, str]:
     """Return the services that a return would only open again, each with that reason."""
     pairs = [(former[name]["Spec"], it["Spec"]) for name, it in state.services.items() if name in former]
     return {
@@ -51,8 +52,8 @@ def find_newly_guarded(state: State, former: dict[str, Json]) -> dict[str, str]:
     }
 
 
-def _find_reopened_data(spec: Json, former: dict[str, Json], state: State) -> str:
+def _find_reopened_data(spec: ServiceSpec, former: dict[str, KeptService], state: State) -> str:
     """Return data that the service had with another image, also under a former name; "" if there is none."""
     earlier = [it["Spec"] for name, it in former.items() if name == spec["Name"] or name not in state.services]
-    others = [it for it in earlier if read(it, IMAGE) != read(spec, IMAGE)]
+    others = [it for it in earlier if image_of(it) != image_of(spec)]
     return min((source for it in others for source in list_common_data(it, spec)), default="")

@@ -6,13 +6,15 @@ import contextlib
 import copy
 from collections.abc import Callable
 from functools import partial
+from typing import cast
 
-from ...api.answers import Json
 from ...api.errors import ApiError, ClientError, Kind
 from ...api.failover import write_once
+from ...api.objects import Blob, inspect_service, list_nodes, list_tasks
+from ...api.parts import container_of, hostname_of, labels_of, node_state_of, spec_of
 from ...api.reading import ATTEMPTS, Access
+from ...api.schema import ConfigSpec, SecretSpec, Service, ServiceSpec
 from ...resources import blobs, networks, volumes
-from ...resources.patch import labels_of, read
 from ...resources.service import Services
 from ..changes import BackUp, Change, CreateBlob, CreateNetwork, DeclareService, RelabelBlob, Remove, Revive
 from ..data.backing_up import BackupMaker
@@ -84,7 +86,8 @@ class Applier:
             if change.kind == "network":
                 networks.remove(self._access, change.found)
             else:
-                self._client.delete(f"/{change.kind}s/{change.found['ID']}")
+                blob = cast(Blob, change.found)  # the kind says so
+                self._client.delete(f"/{change.kind}s/{blob['ID']}")
         except ApiError as error:
             if error.kind != Kind.USED_BY_OTHERS:
                 raise
@@ -92,10 +95,10 @@ class Applier:
             return False
         return True
 
-    def _find_blob(self, kind: str, spec: Json) -> Json | None:
+    def _find_blob(self, kind: str, spec: SecretSpec | ConfigSpec) -> Blob | None:
         """Return the secret or config with this spec's name and labels. One label is a hash of the content."""
-        found = self._access.named(f"/{kind}s", spec["Name"])
-        return found if found and labels_of(found) == labels_of(spec) else None
+        found: Blob | None = self._access.named(f"/{kind}s", spec["Name"])
+        return found if found and labels_of(found) == (spec.get("Labels") or {}) else None
 
     def make_backup(self, change: BackUp, tell: Callable[[str], None]) -> None:
         """Make a backup, unless that has happened. `tell` gets its steps."""
@@ -107,7 +110,7 @@ class Applier:
         self._backups.make_backups(change, tell)
         self._done.append(change)
 
-    def withdraw_tasks(self, service: Json, withdrawal: Withdrawal) -> None:
+    def withdraw_tasks(self, service: Service, withdrawal: Withdrawal) -> None:
         """End the unplaced tasks of a service. It fails if another client has changed the service since it was read."""
         self._lock.confirm()
         path, spec, version = f"/services/{service['ID']}", service["Spec"], service["Version"]["Index"]
@@ -117,18 +120,18 @@ class Applier:
             case Step.ROLL_BACK:
                 write_once(
                     lambda: self._client.post(f"{path}/update", spec, version=version, rollback="previous"),
-                    lambda: is_rolled_back(self._client.get(path)),
+                    lambda: is_rolled_back(inspect_service(self._client, service["ID"])),
                 )
             case Step.SCALE:
-                scaled = {**spec, "Mode": {"Replicated": {"Replicas": withdrawal.replicas}}}
+                scaled: ServiceSpec = {**spec, "Mode": {"Replicated": {"Replicas": withdrawal.replicas}}}
                 write_once(
                     lambda: self._client.post(f"{path}/update", scaled, version=version),
-                    lambda: read(self._client.get(path), "Spec.Mode") == scaled["Mode"],
+                    lambda: inspect_service(self._client, service["ID"])["Spec"].get("Mode") == scaled["Mode"],
                 )
 
     def read_start_time(self) -> str:
         """Return when the lock was taken, by the cluster's clock."""
-        return str(self._lock.confirm()["CreatedAt"])
+        return self._lock.confirm()["CreatedAt"]
 
     def adopt_volumes(self, hosts: dict[str, str]) -> None:
         """Name the hosts that have the data of these volumes."""
@@ -142,7 +145,7 @@ class Applier:
 
         The successor must not become a second writer. Only its host can end a task, so a wait for a lost host would
         leave the stack without either service."""
-        if change.leaves_data and (hosts := self._list_lost_hosts(change.found)):
+        if change.leaves_data and (hosts := self._list_lost_hosts(change.service)):
             raise ClientError(
                 f"{change.name} was not removed, because it may still write to its data on {', '.join(hosts)}, "
                 f"which is down. "
@@ -150,29 +153,30 @@ class Applier:
             )
         wait = bool(change.successors) or self._options.wait
         timeout = self._options.timeout + round(
-            WITH_REQUESTS * read_grace_seconds(change.found["Spec"]["TaskTemplate"])
+            WITH_REQUESTS * read_grace_seconds(change.service["Spec"]["TaskTemplate"])
         )
-        self._services.remove(change.found, wait, timeout, skip_lost=not change.leaves_data)
+        self._services.remove(change.service, wait, timeout, skip_lost=not change.leaves_data)
 
-    def _list_lost_hosts(self, service: Json) -> list[str]:
-        tasks = self._client.get("/tasks", filters={"service": {service["ID"]: True}})
+    def _list_lost_hosts(self, service: Service) -> list[str]:
+        tasks = list_tasks(self._client, filters={"service": {service["ID"]: True}})
         used = {task.get("NodeID") for task in tasks if task["Status"]["State"] not in ENDED}
-        lost = (it for it in self._client.get("/nodes") if it["ID"] in used and read(it, "Status.State") == "down")
-        return sorted(read(it, "Description.Hostname") or it["ID"] for it in lost)
+        lost = (it for it in list_nodes(self._client) if it["ID"] in used and node_state_of(it) == "down")
+        return sorted(hostname_of(it) or it["ID"] for it in lost)
 
-    def _send_spec(self, change: DeclareService, service: Json | None, spec: Json) -> None:
+    def _send_spec(self, change: DeclareService, service: Service | None, spec: ServiceSpec) -> None:
         def has_arrived() -> bool:
             self._lock.confirm()
             return has_taken_spec(service, spec, self._services.find(change.name))
 
         write_once(lambda: self._services.send(service, spec, shares_routes=change.shares_routes), has_arrived)
 
-    def complete_spec(self, change: DeclareService) -> Json:
+    def complete_spec(self, change: DeclareService) -> ServiceSpec:
         """Return a change's spec with the ids of the secrets and configs that this run has created."""
         spec = copy.deepcopy(change.spec)
-        for word in ("Secret", "Config"):
-            for entry in read(spec, f"TaskTemplate.ContainerSpec.{word}s") or []:
-                entry[f"{word}ID"] = self._ids.get((word.lower(), entry[f"{word}Name"]), entry[f"{word}ID"])
+        for secret in container_of(spec).get("Secrets") or []:
+            secret["SecretID"] = self._ids.get(("secret", secret["SecretName"]), secret["SecretID"])
+        for config in container_of(spec).get("Configs") or []:
+            config["ConfigID"] = self._ids.get(("config", config["ConfigName"]), config["ConfigID"])
         return spec
 
     def _declare_service(self, change: DeclareService) -> None:
@@ -184,7 +188,7 @@ class Applier:
                 if not error.conflict or not left:
                     raise
                 service = self._services.find(change.name)  # the spec is complete, so it fits any version
-                if service and spec.get("Mode") == read(change.current, "Spec.Mode"):
+                if service and spec.get("Mode") == spec_of(change.current).get("Mode"):
                     spec["Mode"] = service["Spec"]["Mode"]  # another client may have scaled it
             else:
                 return

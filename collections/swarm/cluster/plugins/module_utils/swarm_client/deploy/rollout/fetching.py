@@ -6,14 +6,14 @@ import contextlib
 import re
 from collections.abc import Iterator
 
-from ...api.answers import Json
 from ...api.errors import ApiError, ClientError
+from ...api.parts import image_of, replicas_of
 from ...api.polling import Tell
+from ...api.schema import Platform
 from ...api.waits import explain_wait
 from ...resources.image_copies import describe_absence
-from ...resources.patch import read
 from ...resources.registry_logins import parse_registry
-from ...resources.service import IMAGE, PLATFORMS, Services, platforms_of
+from ...resources.service import Services, platforms_of
 from ...resources.service_values import image_name
 from ...rules.findings import Finding
 from ...rules.grants import ACCESS
@@ -22,7 +22,7 @@ from ..changes import NO_IMAGE, UNCERTAIN_IMAGE, BackUp, DeclareService, Plan, R
 from ..data.new_volumes import stops_a_task
 from ..desired import Desired, Options
 from ..image.images import collect_images, is_on_a_host, pull_image
-from ..image.platforms import describe_mismatch, select_suited_nodes
+from ..image.platforms import describe_mismatch, has_other_image, select_suited_nodes
 from ..progress import READY, WAITING, Status
 from ..state import State
 from .rolling import list_unmet_dependencies
@@ -50,14 +50,14 @@ class NewImages:
             return False  # Docker accepts an image that comes later
         if change.current is None:
             return change.short in self._successors
-        return any(read(change.spec, path) != read(change.current["Spec"], path) for path in (IMAGE, PLATFORMS))
+        return has_other_image(change.spec, change.current["Spec"])
 
     def check(self) -> Iterator[Finding]:
         """Yield a refusal for each image that is unavailable or does not suit the hosts. It pulls nothing."""
         for change in self._changes:
             if problem := self._find_problem(change):
                 fact = self._desired.prefix_place(change.short, "Image", f"{problem}. No service was changed.")
-                yield Finding(NO_IMAGE, read(change.spec, IMAGE), fact)
+                yield Finding(NO_IMAGE, image_of(change.spec), fact)
 
     def pull(self, tell: Tell) -> list[str]:
         """Pull to the manager for the services that stop first: a registry may know a name and still refuse its
@@ -65,8 +65,9 @@ class NewImages:
         manager = [node for node in self._state.nodes if node["ID"] == self._state.manager]
         pulled = []
         for change in self._changes:
-            image = read(change.spec, IMAGE)
-            stops_first = read(change.spec, "UpdateConfig.Order") != "start-first" or change.short in self._successors
+            image = image_of(change.spec)
+            order = (change.spec.get("UpdateConfig") or {}).get("Order")
+            stops_first = order != "start-first" or change.short in self._successors
             if not stops_first or self._is_on_a_host(image):
                 continue
             if not select_suited_nodes(manager, self._read_platforms(image)):  # its engine would refuse it
@@ -80,7 +81,7 @@ class NewImages:
         return pulled
 
     def _find_problem(self, change: DeclareService) -> str:
-        image, offered = read(change.spec, IMAGE), []
+        image, offered = image_of(change.spec), []
         try:
             offered = [] if self._desired.steps[change.short]["build"] else self._read_platforms(image)
         except ApiError as error:
@@ -91,7 +92,7 @@ class NewImages:
         problem = describe_mismatch(change.spec, offered, self._state)
         return problem and f"{problem}; choose another image or platform"
 
-    def _read_platforms(self, image: str) -> list[Json]:
+    def _read_platforms(self, image: str) -> list[Platform]:
         return list(platforms_of(self._services.client_for(image).get(f"/distribution/{image}/json")))
 
     def _is_on_a_host(self, image: str) -> bool:
@@ -111,14 +112,14 @@ def announce_images(services: Services, plan: Plan) -> None:
         for change in plan.services.values():
             is_new = collect_images([{"Spec": change.spec}], "Spec") - collect_images([change.current or {}], "Spec")
             if is_new and _has_to_wait(change, plan):
-                services.client_for(read(change.spec, IMAGE)).post(NEXT, change.spec)
+                services.client_for(image_of(change.spec)).post(NEXT, change.spec)
 
 
 def _has_to_wait(change: DeclareService, plan: Plan) -> bool:
     """Return whether a task comes after another service, a backup or another replica."""
     at_first = {short: Status(WAITING if short in plan.services else READY, "") for short in plan.needs}
     is_backed_up = any(isinstance(it, BackUp) and change.short in it.before for it in plan.changes)
-    replicas = read(change.spec, "Mode.Replicated.Replicas") or 0
+    replicas = replicas_of(change.spec) or 0
     is_rolling = change.current is not None and (replicas > 1 or "Global" in change.spec["Mode"])
     return is_rolling or is_backed_up or bool(list_unmet_dependencies(change.short, plan.needs, at_first))
 
@@ -145,7 +146,7 @@ def review_taken_images(desired: Desired, plan: Plan) -> None:
 def find_forbidden_images(services: Services, desired: Desired, state: State, options: Options) -> Iterator[Finding]:
     """Yield a refusal for each new image that an access key may not use. Only the hosts' engines know that."""
     for short, image in state.images.items() if options.uses_key else ():
-        if not desired.steps[short]["build"] and image.reference != read(state.find_spec(short), IMAGE):
+        if not desired.steps[short]["build"] and image.reference != image_of(state.find_spec(short)):
             try:
                 services.client_for(image.reference).get(f"/distribution/{image.reference}/json")
             except ApiError as error:

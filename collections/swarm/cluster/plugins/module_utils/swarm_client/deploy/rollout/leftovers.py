@@ -8,9 +8,8 @@ from __future__ import annotations
 import enum
 from dataclasses import dataclass
 
-from ...api.answers import Json
-from ...resources.patch import labels_of, read
-from ...resources.rollout import current_run
+from ...api.parts import labels_of, replicas_of, spec_of, update_state_of
+from ...api.schema import Service, Task
 from ...resources.service_values import mode_of
 from ...rules.reasons import FOR_NODE, read_wait
 from .. import progress
@@ -34,21 +33,22 @@ class Withdrawal:
     replicas: int = 0
 
 
-def plan_withdrawal(change: DeclareService, service: Json, tasks: list[Json]) -> Withdrawal | None:
+def plan_withdrawal(change: DeclareService, service: Service, tasks: list[Task]) -> Withdrawal | None:
     """Return the step that ends the unplaced tasks of a change, if it has any. `tasks` have the newest spec."""
-    wanted = [task for task in current_run(service, tasks) if task["DesiredState"] not in ("shutdown", "remove")]
+    run = progress.list_current_run(service, tasks)
+    wanted = [task for task in run if task["DesiredState"] not in ("shutdown", "remove")]
     placed = [task for task in wanted if read_wait(task) != FOR_NODE]
     if placed == wanted or progress.is_rolled_back(service) or progress.CRON_LABEL in labels_of(service):
         return None
     mode = mode_of(service["Spec"])
     if mode.endswith("-job"):  # a rollback would run the old migration again
         return Withdrawal(Step.LEAVE if placed else Step.REMOVE)
-    if read(service, "UpdateStatus.State") in ("updating", "paused"):
-        may_go_back = read(service, "Spec.UpdateConfig.FailureAction") == "rollback"
+    if update_state_of(service) in ("updating", "paused"):
+        may_go_back = service["Spec"].get("UpdateConfig", {}).get("FailureAction") == "rollback"
         return Withdrawal(Step.ROLL_BACK if may_go_back else Step.LEAVE)
     if mode == "global":
         return Withdrawal(Step.LEAVE if placed or change.current else Step.REMOVE)
-    replicas = max(len(placed), read(change.current, "Spec.Mode.Replicated.Replicas") or 0)
+    replicas = max(len(placed), replicas_of(spec_of(change.current)) or 0)
     return Withdrawal(Step.SCALE, replicas) if replicas < len(wanted) else None
 
 

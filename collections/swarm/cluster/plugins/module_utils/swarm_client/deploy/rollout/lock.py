@@ -15,11 +15,11 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 
-from ...api.answers import Json
 from ...api.client import Client
 from ...api.errors import ApiError, ClientError
 from ...api.failover import write_once
-from ...resources.patch import labels_of
+from ...api.parts import labels_of
+from ...api.schema import Config, ConfigSpec
 from ...rules.locks import name_lock
 
 EXPIRY, RENEWAL, POLL = 30.0, 5.0, 0.5  # seconds
@@ -35,15 +35,20 @@ def identify_user() -> str:
     return f"{user}@{socket.gethostname()}"
 
 
+def _find_config(client: Client, name_or_id: str) -> Config | None:
+    config: Config | None = client.find(f"/configs/{name_or_id}")
+    return config
+
+
 class Lock:
     """A lock that this client has taken."""
 
     def __init__(self, client: Client, config_id: str) -> None:
         self._client, self._id = client, config_id
 
-    def confirm(self) -> Json:
+    def confirm(self) -> Config:
         """Raise ClientError unless this client still has the lock. It may have slept, as a laptop does."""
-        config: Json | None = self._client.find(f"/configs/{self._id}")
+        config = _find_config(self._client, self._id)
         if config is None:
             raise ClientError("this deployment has lost its lock, so another one may have overtaken it; deploy again")
         return config
@@ -76,15 +81,15 @@ def hold_lock(client: Client, stack: str, timeout: float, waiting: Callable[[str
 def _take_lock(client: Client, stack: str, timeout: float, waiting: Callable[[str], None]) -> str:
     name, me = name_lock(stack), f"{identify_user()} (process {os.getpid()})"
     token = base64.b64encode(f"{me} {os.urandom(8).hex()}".encode()).decode()  # two containers can have the same `me`
-    body = {"Name": name, "Labels": {HOLDER: me}, "Data": token}
+    body: ConfigSpec = {"Name": name, "Labels": {HOLDER: me}, "Data": token}
     deadline = time.monotonic() + max(timeout, 2 * EXPIRY)
 
-    def find_own_lock() -> Json | None:
-        config = client.find(f"/configs/{name}")
+    def find_own_lock() -> Config | None:
+        config = _find_config(client, name)
         return config if config and config["Spec"].get("Data") == token else None
 
     while True:
-        if other := client.find(f"/configs/{name}"):  # a read comes first, because it waits out an election
+        if other := _find_config(client, name):  # a read comes first, because it waits out an election
             since = other["CreatedAt"][:19].replace("T", " ")
             text = f"{labels_of(other).get(HOLDER, 'somebody')} has been deploying {stack} since {since} UTC"
             waiting(text)
@@ -97,12 +102,12 @@ def _take_lock(client: Client, stack: str, timeout: float, waiting: Callable[[st
                 raise
 
 
-def _await_release(client: Client, config: Json, deadline: float) -> bool:
+def _await_release(client: Client, config: Config, deadline: float) -> bool:
     """Wait until this lock is gone or has expired. Returns False at the deadline."""
     silence = 0.0  # it counts polls, so that the holder is not blamed for an election or for our own sleep
     while time.monotonic() < deadline:
         time.sleep(POLL)
-        if (now := client.find(f"/configs/{config['ID']}")) is None:
+        if (now := _find_config(client, config["ID"])) is None:
             return True
         silence, config = silence + POLL if now["Version"] == config["Version"] else 0.0, now
         if silence >= EXPIRY:

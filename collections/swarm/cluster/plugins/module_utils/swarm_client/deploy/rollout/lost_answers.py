@@ -4,21 +4,22 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from ...api.answers import Json
 from ...api.errors import ClientError
-from ...resources.patch import read
-from ...resources.service import IMAGE
+from ...api.parts import image_of
+from ...api.schema import Service, ServiceSpec
 from ..progress import is_rolled_back
 
 
-def has_taken_spec(before: Json | None, spec: Json, now: Json | None) -> bool:
+def has_taken_spec(before: Service | None, spec: ServiceSpec, now: Service | None) -> bool:
     """Return whether `spec` has turned the service `before` into `now`. Raises ClientError if another client has
     changed the service, because that hides the answer."""
     if now is None:
         return False
     if before is None:
-        is_ours = read(now["Spec"], IMAGE) == read(spec, IMAGE)
-    elif is_rolled_back(now) and read(now, "UpdateStatus.StartedAt") != read(before, "UpdateStatus.StartedAt"):
+        is_ours = image_of(now["Spec"]) == image_of(spec)
+    elif is_rolled_back(now) and now["UpdateStatus"].get("StartedAt") != before.get("UpdateStatus", {}).get(
+        "StartedAt"
+    ):
         return True  # the update has failed already, which the rollout reports
     elif now["Spec"] == before["Spec"]:
         return False
@@ -32,7 +33,7 @@ def has_taken_spec(before: Json | None, spec: Json, now: Json | None) -> bool:
     return True
 
 
-def _has_changes(old_spec: Json, sent_spec: Json, present_spec: Json) -> bool:
+def _has_changes(old_spec: ServiceSpec, sent_spec: ServiceSpec, present_spec: ServiceSpec) -> bool:
     """Return whether the present spec has the sent changes. The agent adds defaults, and gives networks their ids."""
     old, sent, present = (dict(_list_values(spec)) for spec in (old_spec, sent_spec, present_spec))
     changed = [path for path in old.keys() | sent.keys() if old.get(path) != sent.get(path)]

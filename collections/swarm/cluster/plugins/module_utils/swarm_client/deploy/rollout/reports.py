@@ -10,6 +10,9 @@ from datetime import UTC, datetime
 from ...api.answers import Json
 from ...api.client import Client
 from ...api.errors import ClientError
+from ...api.objects import list_nodes, list_tasks
+from ...api.parts import hostname_of, labels_of, node_state_of, ports_of, template_of
+from ...api.schema import Node, RouteStatus, Service, Task, TaskSpec
 from ...resources import logs
 from ...resources.ends import read_causes
 from ...resources.patch import read
@@ -22,13 +25,13 @@ MOST_PATHS = 3
 SEARCH_SECONDS = 3  # the bad version serves meanwhile
 
 
-def list_addresses(services: list[Json], tasks: list[Json], nodes: list[Json]) -> list[Json]:
+def list_addresses(services: list[Service], tasks: list[Task], nodes: list[Node]) -> list[Json]:
     """Return one entry for each published port, with the addresses of the hosts that answer on it."""
-    up = {node["ID"]: read(node, "Status.Addr") for node in nodes if read(node, "Status.State") == "ready"}
+    up = {node["ID"]: node["Status"].get("Addr", "") for node in nodes if node_state_of(node) == "ready"}
     found = []
     for service in sorted(services, key=lambda service: service["Spec"]["Name"]):
         # The cluster keeps the order of the ports when it fills in their numbers.
-        pairs = zip(read(service, "Spec.EndpointSpec.Ports") or [], read(service, "Endpoint.Ports") or [], strict=False)
+        pairs = zip(ports_of(service["Spec"]), service.get("Endpoint", {}).get("Ports", []), strict=False)
         ports = [
             (port, list_port_addresses(service, declared) or sorted(up.values()))
             for declared, port in pairs
@@ -36,7 +39,8 @@ def list_addresses(services: list[Json], tasks: list[Json], nodes: list[Json]) -
         ]
         for task in tasks:
             if task["ServiceID"] == service["ID"] and task["Status"]["State"] == "running" and task["NodeID"] in up:
-                ports += [(port, [up[task["NodeID"]]]) for port in read(task, "Status.PortStatus.Ports") or []]
+                own = task["Status"].get("PortStatus", {}).get("Ports", [])
+                ports += [(port, [up[task["NodeID"]]]) for port in own]
         found += [
             {
                 "service": service["Spec"]["Name"],
@@ -50,7 +54,7 @@ def list_addresses(services: list[Json], tasks: list[Json], nodes: list[Json]) -
     return found
 
 
-def list_urls(routes: list[Json], services: set[str]) -> list[Json]:
+def list_urls(routes: list[RouteStatus], services: set[str]) -> list[Json]:
     """Return one entry for each route of these services."""
     return [
         {
@@ -64,34 +68,36 @@ def list_urls(routes: list[Json], services: set[str]) -> list[Json]:
     ]
 
 
-def describe_failure(client: Client, service: Json, earlier: frozenset[str], checked: Json | None = None) -> list[str]:
+def describe_failure(
+    client: Client, service: Service, earlier: frozenset[str], checked: TaskSpec | None = None
+) -> list[str]:
     """Return the error and the last log lines of the task that best explains a service's failure. `checked`: the spec
     of the tasks whose answers were bad. They have not crashed, so their state does not tell them from the old ones."""
-    tasks = client.get("/tasks", filters={"service": {service["ID"]: True}})
+    tasks = list_tasks(client, filters={"service": {service["ID"]: True}})
     tasks = [task for task in tasks if task["ID"] not in earlier]
-    suspects = [task for task in tasks if task["Spec"] == checked and read(task, "Status.ContainerStatus.ContainerID")]
+    suspects = [task for task in tasks if task["Spec"] == checked and _read_container_id(task)]
     tasks = suspects or [task for task in tasks if task["Status"]["State"] != "running"]
     if not tasks:
         return []
     rank = {"failed": 3, "rejected": 3, "complete": 2, "starting": 2, "shutdown": 0}
     # After a rollback, the old version may be failing too. The user needs the error of the new one.
-    restored = read(service, "Spec.TaskTemplate") if is_rolled_back(service) else None
+    restored = template_of(service["Spec"]) if is_rolled_back(service) else None
     task = max(
         tasks, key=lambda it: (rank.get(it["Status"]["State"], 1), it["Spec"] != restored, it["Version"]["Index"])
     )
     if suspects and task["Status"]["State"] != "failed":  # the oldest task has answered the most requests
         task = min(suspects, key=lambda task: task["CreatedAt"])
     status = task["Status"]
-    hosts = {node["ID"]: read(node, "Description.Hostname") for node in client.get("/nodes")}
+    hosts = {node["ID"]: hostname_of(node) for node in list_nodes(client)}
     where = f" on {hosts[task['NodeID']]}" if task.get("NodeID") in hosts else ""
     fact = f"{status['State']}: {status.get('Err') or status.get('Message')}"
     lines = [
         f"task {task['ID'][:12]}{where}: {'it failed the answer check' if suspects and not status.get('Err') else fact}"
     ]
-    if not (container := read(status, "ContainerStatus.ContainerID")):
+    if not (container := _read_container_id(task)):
         return lines + _quote_first_crash(client, task, tasks)
-    if "memory" in (read(status, "End.Cause") or ""):  # neither the error nor the log shows that
-        stack = (read(service, "Spec.Labels") or {}).get("com.docker.stack.namespace", "")
+    if "memory" in status.get("End", {}).get("Cause", ""):  # neither the error nor the log shows that
+        stack = labels_of(service).get("com.docker.stack.namespace", "")
         lines += [f"it {cause}"] if (cause := read_causes(client, stack).get(task["ID"])) else []
     lines += [] if is_setting_up(task) else _describe_health_check(client, container)
     log = _read_log(client, task)
@@ -100,14 +106,18 @@ def describe_failure(client: Client, service: Json, earlier: frozenset[str], che
     return [*lines, "its last log lines:", *(f"  {line}" for line in log)]
 
 
-def _quote_first_crash(client: Client, task: Json, tasks: list[Json]) -> list[str]:
+def _read_container_id(task: Task) -> str:
+    return task["Status"].get("ContainerStatus", {}).get("ContainerID", "")
+
+
+def _quote_first_crash(client: Client, task: Task, tasks: list[Task]) -> list[str]:
     """A host may refuse to start a task because of what an earlier one has left, such as half a database."""
     crashed = [it for it in tasks if it["Status"]["State"] == "failed" and it["Spec"] == task["Spec"] and it != task]
     log = _read_log(client, min(crashed, key=lambda it: it["CreatedAt"])) if crashed else []
     return ["the last log lines of an earlier task:", *(f"  {line}" for line in log)] if log else []
 
 
-def quote_running_tasks(client: Client, tasks: dict[str, list[Json]]) -> list[str]:
+def quote_running_tasks(client: Client, tasks: dict[str, list[Task]]) -> list[str]:
     """Return the last log lines of one running task of each service. `tasks` are by the service's name."""
     lines = []
     for name, own in tasks.items():
@@ -149,12 +159,12 @@ def _describe_health_check(client: Client, container: str) -> list[str]:
     ]
 
 
-def _read_log(client: Client, task: Json) -> list[str]:
+def _read_log(client: Client, task: Task) -> list[str]:
     try:
         data = client.call("GET", f"/tasks/{task['ID']}/logs", {"stdout": 1, "stderr": 1, "tail": LOG_LINES}, raw=True)
     except ClientError as error:
         return [f"(cannot read the log: {error})"]
-    if not read(task, "Spec.ContainerSpec.TTY"):
+    if not task.get("Spec", {}).get("ContainerSpec", {}).get("TTY"):
         data = _strip_frames(data)
     return list(data.decode(errors="replace").splitlines())
 

@@ -9,9 +9,11 @@ from dataclasses import replace
 from ...api.answers import Json
 from ...api.client import Client
 from ...api.errors import ClientError
+from ...api.objects import inspect_service, list_nodes, list_services, list_tasks
+from ...api.parts import answer_check_of, labels_of, node_state_of, update_state_of
 from ...api.polling import Tell, ignore
+from ...api.schema import Node, Service, ServiceSpec, Task
 from ...api.waits import explain_wait
-from ...resources.patch import labels_of, read
 from ...resources.rollout import Stability
 from ...rules.reasons import counts_requests
 from .. import progress
@@ -91,13 +93,15 @@ class Rollout:
         self._is_resumed = bool(state.history) and state.history[-1].result in ("running", "interrupted", "failed")
         self._settled: frozenset[str] = frozenset()
         self._watches: dict[str, Watch] = {}
-        self._templates = {it: read(state.find_spec(it), "TaskTemplate") for it in plan.needs if it not in self._due}
-        self._tasks: dict[str, list[Json]] = {}  # those with the newest spec
+        self._templates = {
+            it: (state.find_spec(it) or {}).get("TaskTemplate") for it in plan.needs if it not in self._due
+        }
+        self._tasks: dict[str, list[Task]] = {}  # those with the newest spec
         self._excused: dict[str, float] = {}  # as for Deadline.excuse_waits
         self._recovery = Stability()
         self._observed_at = 0.0
         self.statuses = dict.fromkeys(plan.needs, Status(WAITING, ""))
-        self.services: dict[str, Json] = {}
+        self.services: dict[str, Service] = {}
         self.addresses: list[Json] = []
 
     def run(self, show: Show, tell: Tell = ignore) -> None:
@@ -135,7 +139,8 @@ class Rollout:
         doubts = []
         for short, service in self.services.items():
             evidence, life = self.statuses[short].evidence, self._watches[short].longest_life
-            if evidence and (read(service, "AnswerCheck.Doubtful") or read(service, "AnswerCheck.Excused")):
+            check = answer_check_of(service)
+            if evidence and (check.get("Doubtful") or check.get("Excused")):
                 doubts.append((short, evidence))
             if life > progress.read_watch_seconds(service) and not progress.runs_once(service):
                 doubts.append((short, f"a task failed after {life:.0f} s"))
@@ -174,12 +179,12 @@ class Rollout:
             withdrawn = [describe_withdrawal(self._due[short], it) for short, it in withdrawals.items()]
             raise RolloutError("\n".join([str(error), *withdrawn]), self._describe_versions(withdrawals)) from None
 
-    def list_with_own_version(self, services: dict[str, Json]) -> list[str]:
+    def list_with_own_version(self, services: dict[str, Service]) -> list[str]:
         """Return the names of those among `services` that have the task template which this run gave them."""
         applied = (short for short in self._due if short in self._templates and short in services)
         return [self._due[it].name for it in applied if services[it]["Spec"]["TaskTemplate"] == self._templates[it]]
 
-    def list_specs(self) -> dict[str, Json]:
+    def list_specs(self) -> dict[str, ServiceSpec]:
         """Return the specs of the plan, also those that were not sent, by the services' names in the cluster."""
         return {change.name: self._applier.complete_spec(change) for change in self._due.values()}
 
@@ -218,19 +223,19 @@ class Rollout:
             if short not in self._watches:
                 self._due[short] = swap_images(change, ids)
                 continue
-            service = self._client.get(f"/services/{change.name}")
+            service = inspect_service(self._client, change.name)
             own = {"service": {service["ID"]: True}}
-            newest = self._client.get("/tasks", filters={**own, "_up-to-date": {"true": True}})
+            newest = list_tasks(self._client, filters={**own, "_up-to-date": {"true": True}})
             if repair := plan_repair(change, ids, service, newest):
                 if change.current and not progress.runs_once(service) and not progress.is_rolled_back(service):
                     # Otherwise a failure of the repair would roll the service back to the lost image.
                     self._applier.withdraw_tasks(service, Withdrawal(Step.ROLL_BACK))
-                    repair = replace(repair, current=self._client.get(f"/services/{change.name}"))
+                    repair = replace(repair, current=inspect_service(self._client, change.name))
                 self._due[short] = repair
                 self._templates.pop(short, None)
             elif progress.runs_once(service):
                 continue
-            self._earlier |= progress.collect_ended_ids(self._client.get("/tasks", filters=own))
+            self._earlier |= progress.collect_ended_ids(list_tasks(self._client, filters=own))
             self.statuses[short] = Status(WAITING, "")
             self._tasks.pop(short, None)
             del self._watches[short]
@@ -269,11 +274,11 @@ class Rollout:
         """Return a service's watch. A deployment that has ended early may not have watched its young tasks."""
         service = self._state.find_service(short)
         proven = frozenset(task["ID"] for task in self._state.tasks if task["Status"]["State"] == "running")
-        if self._is_resumed and not read(service, "UpdateStatus.State"):
+        if self._is_resumed and not update_state_of(service):
             proven &= self._settled
         # A migration may itself have broken the old version, and the repetition of a failed run must not succeed.
         is_strict = bool(self._list_migrations()) if short in self._due else self._is_resumed
-        check, must_end = read(service, "AnswerCheck"), short in self._plan.smoke_tests
+        check, must_end = (service or {}).get("AnswerCheck"), short in self._plan.smoke_tests
         replaced = self._state.list_tasks(service) if service and short in self._due else []
         was_running = any(task["Status"]["State"] == "running" for task in replaced)
         return Watch(
@@ -316,14 +321,14 @@ class Rollout:
                 self._applier.apply_change(change)
 
     def _observe_services(self) -> None:
-        listed = self._client.get("/services", filters=make_stack_filter(self._state.stack), status=True)
+        listed = list_services(self._client, filters=make_stack_filter(self._state.stack), status=True)
         found = {service["Spec"]["Name"]: service for service in listed}
         if gone := [name for name in map(self._state.to_full_name, self._watches) if name not in found]:
             self.foreign.update(gone)
             raise ClientError(f"service {gone[0]} was removed during the deployment")
         self.services = {short: found[self._state.to_full_name(short)] for short in self._watches}
         filters = {"service": {it["ID"]: True for it in self.services.values()}, "_up-to-date": {"true": True}}
-        tasks, nodes = self._client.get("/tasks", filters=filters), self._client.get("/nodes")
+        tasks, nodes = list_tasks(self._client, filters=filters), list_nodes(self._client)
         for short, service in self.services.items():
             template, own = service["Spec"]["TaskTemplate"], [it for it in tasks if it["ServiceID"] == service["ID"]]
             if self._templates.setdefault(short, template) != template:
@@ -346,10 +351,10 @@ class Rollout:
         """Return whether a service's tasks may so far have crashed for lack of something that this run brings."""
         if short not in self._due:
             return any(it in self._due for it in list_unmet_dependencies(short, self._plan.needs, self.statuses))
-        keeps_tasks = self._templates[short] == read(self._due[short].current, "Spec.TaskTemplate")
+        keeps_tasks = self._templates[short] == spec_of(self._due[short].current).get("TaskTemplate")
         return keeps_tasks and self.statuses[short].state == WAITING
 
-    def _observe_stops(self, nodes: list[Json]) -> None:
+    def _observe_stops(self, nodes: list[Node]) -> None:
         """Name and excuse the waits for old tasks that are stopping."""
         blocked = {
             service["ID"]: short
@@ -358,8 +363,8 @@ class Rollout:
         }
         if not blocked:
             return
-        up = {node["ID"] for node in nodes if read(node, "Status.State") != "down"}
-        for task in self._client.get("/tasks", filters={"service": dict.fromkeys(blocked, True)}):
+        up = {node["ID"] for node in nodes if node_state_of(node) != "down"}
+        for task in list_tasks(self._client, filters={"service": dict.fromkeys(blocked, True)}):
             if progress.is_stopping(task) and task["NodeID"] in up:
                 short = blocked[task["ServiceID"]]
                 grace = progress.read_grace_seconds(task["Spec"], STOP_GRACE)
@@ -398,8 +403,9 @@ class Rollout:
             logs = [*requests, *quote_running_tasks(self._client, changed)]
             return self._quote_logs(f"the site does not work: {cause}", logs)
         status, service = self.statuses[short], self.services.get(short)
-        is_refuted = status.evidence and read(service, "AnswerCheck.State") == "failed"
-        is_doubted = read(service, "AnswerCheck.Evidence") and read(service, "AnswerCheck.State") == "checking"
+        check = answer_check_of(service)
+        is_refuted = status.evidence and check.get("State") == "failed"
+        is_doubted = check.get("Evidence") and check.get("State") == "checking"
         checked = self._templates[short] if is_refuted or is_doubted else None
         quoted = describe_failure(self._client, service, self._earlier, checked) if service else []
         return self._quote_logs(f"service {self._state.to_full_name(short)}: {cause}", [*requests, *quoted])
@@ -435,7 +441,7 @@ class Rollout:
             elif progress.is_rolled_back(self.services.get(short, {})):
                 title = "rolled back to the old version"
                 old.append(short)
-            elif read(self.services.get(short), "UpdateStatus.State") == "updating":
+            elif update_state_of(self.services.get(short)) == "updating":
                 title = "not ready, but the update continues unless you roll it back"
             else:
                 works = status.state in (UP, READY) and not status.answers_badly

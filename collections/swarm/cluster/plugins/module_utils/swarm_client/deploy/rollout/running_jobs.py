@@ -2,22 +2,23 @@
 
 from __future__ import annotations
 
-from ...api.answers import Json
 from ...api.client import Client
+from ...api.objects import list_services, list_tasks
+from ...api.schema import Service
 from ...resources import jobs
 from ...rules.job_labels import describe_left_job
 from ...rules.remedies import Action
 from ..state import make_stack_filter
 
 
-def may_be_migration(service: Json) -> bool:
+def may_be_migration(service: Service) -> bool:
     """Return whether a service is a job that deployments run."""
     return jobs.is_job(service) and not jobs.is_scheduled(service)
 
 
-def is_running(client: Client, job: Json) -> bool:
+def is_running(client: Client, job: Service) -> bool:
     """Return whether a container of the job runs, and is meant to. Raises ClientError."""
-    tasks = client.get("/tasks", filters={"service": {job["ID"]: True}})
+    tasks = list_tasks(client, filters={"service": {job["ID"]: True}})
     started = (task for task in tasks if task["Status"]["State"] in ("starting", "running"))
     return any(task["DesiredState"] in ("running", "complete") for task in started)
 
@@ -29,6 +30,6 @@ def advise_end(stack: str, name: str) -> str:
 
 def describe_running_jobs(client: Client, stack: str) -> list[str]:
     """Return a line for each job that still runs, with the command that ends it. Raises ClientError."""
-    candidates = filter(may_be_migration, client.get("/services", filters=make_stack_filter(stack)))
+    candidates = filter(may_be_migration, list_services(client, filters=make_stack_filter(stack)))
     names = sorted(job["Spec"]["Name"] for job in candidates if is_running(client, job))
     return [f"job {name} still runs: {describe_left_job(advise_end(stack, name))}." for name in names]

@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 import time
+from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
 
-from ...api.answers import Json
 from ...api.client import RETRY_SECONDS, Client
 from ...api.errors import Kind
 from ...api.failover import write_once
+from ...api.parts import labels_of
 from ...api.polling import poll, retry_request
+from ...api.schema import SiteQuestion, SiteResult
 from ...resources import history
-from ...resources.patch import labels_of
 from ...resources.routes import HOST_LABEL
 from ...rules import levels
 from ..progress import FAILED, READY, WORKING, Status
@@ -61,10 +62,11 @@ class SiteCheck:
                 break
         return replace(status, text=status.evidence and f"{_RECOVERIES[status.state]}: {status.evidence}")
 
-    def _ask(self, phase: str) -> Json:
+    def _ask(self, phase: str) -> SiteResult:
         """A question may be repeated, so it waits out an election as a read does."""
-        ask = partial(write_once, lambda: self._client.post(self._path, {"Phase": phase, "Round": self._round}))
-        return dict(retry_request(ask, lambda error: error.kind in (Kind.ELECTION, Kind.LEADER_LOST), RETRY_SECONDS))
+        question = SiteQuestion(Phase=phase, Round=self._round)
+        ask: Callable[[], SiteResult] = partial(write_once, lambda: self._client.post(self._path, question))
+        return retry_request(ask, lambda error: error.kind in (Kind.ELECTION, Kind.LEADER_LOST), RETRY_SECONDS)
 
 
 def begin_site_check(client: Client, state: State, entry_id: str) -> SiteCheck | None:

@@ -8,18 +8,18 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import TypeVar
 
-from ...api.answers import Json
 from ...api.client import Client
 from ...api.errors import ClientError
+from ...api.objects import list_nodes
+from ...api.parts import node_state_of, template_of, update_state_of
 from ...api.polling import PATIENCE, poll
-from ...resources.patch import read, write
+from ...api.schema import Node, Service, Task
 from ...resources.stack import PAUSED
 from .. import progress
 from ..changes import DeclareService
 from ..image.images import Builder, BuiltImages
 
 Result = TypeVar("Result")
-FORCE = "TaskTemplate.ForceUpdate"
 
 
 class Takeover:
@@ -63,13 +63,13 @@ class Takeover:
         """Wait until the leader knows which hosts are up. Until then, the tasks and images of a lost host count."""
         self._handled = self._client.count_failovers()
         for _waited in poll(PATIENCE, 0.5):
-            if not any(map(_is_in_doubt, self._client.get("/nodes"))):
+            if not any(map(_is_in_doubt, list_nodes(self._client))):
                 return
 
 
-def _is_in_doubt(node: Json) -> bool:
-    state = read(node, "Status.State")
-    return bool(state == "unknown" or (state == "ready" and read(node, "ManagerStatus.Reachability") == "unreachable"))
+def _is_in_doubt(node: Node) -> bool:
+    state, reachability = node_state_of(node), node.get("ManagerStatus", {}).get("Reachability")
+    return state == "unknown" or (state == "ready" and reachability == "unreachable")
 
 
 def swap_images(change: DeclareService, ids: dict[str, str]) -> DeclareService:
@@ -80,7 +80,9 @@ def swap_images(change: DeclareService, ids: dict[str, str]) -> DeclareService:
     return replace(change, spec=json.loads(text))
 
 
-def plan_repair(sent: DeclareService, ids: dict[str, str], service: Json, tasks: list[Json]) -> DeclareService | None:
+def plan_repair(
+    sent: DeclareService, ids: dict[str, str], service: Service, tasks: list[Task]
+) -> DeclareService | None:
     """Return the update for a service that was given a lost image, or None if it needs none. `tasks` are those of its
     newest spec. A job that has completed does not run again."""
     ended = set(progress.list_ended_slots(service, tasks))
@@ -89,7 +91,7 @@ def plan_repair(sent: DeclareService, ids: dict[str, str], service: Json, tasks:
     repair = replace(swap_images(sent, ids), current=service)
     if repair.spec != sent.spec or progress.is_rolled_back(service):
         return repair
-    if ended or read(service, "UpdateStatus.State") in PAUSED:  # the same image is back, but too late
-        write(repair.spec, FORCE, (read(sent.spec, FORCE) or 0) + 1)
+    if ended or update_state_of(service) in PAUSED:  # the same image is back, but too late
+        repair.spec["TaskTemplate"]["ForceUpdate"] = (template_of(sent.spec).get("ForceUpdate") or 0) + 1
         return repair
     return None

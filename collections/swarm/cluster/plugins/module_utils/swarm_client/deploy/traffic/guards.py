@@ -9,8 +9,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 
 from ...api.answers import Json
-from ...resources.patch import labels_of
 from ...resources.routes import HOST_LABEL
+from ...api.parts import labels_of, spec_of
+from ...api.schema import Service, ServiceSpec
+from ...resources.routes import HOST_LABEL, split_label
 from ...resources.stack_successors import is_in_the_way
 from ...rules import levels
 from ...rules.findings import Finding, Kind, Severity
@@ -58,12 +60,12 @@ def warn_of_older_agents(state: State, plan: Plan) -> list[Finding]:
     return [Finding(LOW_LEVEL, HOST_LABEL, text).to_warning() for text in texts]
 
 
-def _strips_path(spec: Json) -> bool:
+def _strips_path(spec: ServiceSpec) -> bool:
     switches = [text for name, text in labels_of(spec).items() if split_label(name)[1] == "swarm.http.strip_path"]
     return not {"on", "true"}.isdisjoint(switches)
 
 
-def warn_of_missing_guards(plan: Plan, services: list[Json]) -> list[str]:
+def warn_of_missing_guards(plan: Plan, services: list[Service]) -> list[str]:
     """Return a warning for each guard that these services lack after a failure, but had or should have got."""
     specs, found = {service["Spec"]["Name"]: service["Spec"] for service in services}, []
     for change in plan.services.values():
@@ -79,7 +81,7 @@ def warn_of_missing_guards(plan: Plan, services: list[Json]) -> list[str]:
     return found
 
 
-def find_lost_guards(before: Json, after: Json, others: Iterable[Json] = ()) -> dict[str, str]:
+def find_lost_guards(before: ServiceSpec, after: ServiceSpec, others: Iterable[ServiceSpec] = ()) -> dict[str, str]:
     """Return each guard's label in the first spec, with an address that lacks such a guard with the second.
 
     `others` are the specs of services that may have taken over addresses."""
@@ -97,7 +99,7 @@ def find_lost_guards(before: Json, after: Json, others: Iterable[Json] = ()) -> 
     return {label: f"{label} at {address}" for label, address in found.items()}
 
 
-def _list_effective_guards(spec: Json) -> Table:
+def _list_effective_guards(spec: ServiceSpec) -> Table:
     """Return the table without the guards that admit every IPv4 address."""
     texts = {name: text.replace(",", " ").split() for name, text in labels_of(spec).items()}
     open_labels = {name for name, words in texts.items() if "0.0.0.0/0" in words}
@@ -107,14 +109,10 @@ def _list_effective_guards(spec: Json) -> Table:
     }
 
 
-def get_present_spec(change: DeclareService) -> Json:
-    return change.current["Spec"] if change.current else {}
-
-
-def _find_former_spec(change: DeclareService, plan: Plan) -> Json:
+def _find_former_spec(change: DeclareService, plan: Plan) -> ServiceSpec:
     """Return the service's present spec, or that of the service whose place it takes."""
     replaced = (spec for spec in plan.removed_services.values() if is_in_the_way(spec, change.spec))
-    return get_present_spec(change) or next(replaced, {})
+    return spec_of(change.current) or next(replaced, ServiceSpec())
 
 
 def find_guards(table: Table, host: str, path: str) -> Guards | None:
@@ -123,7 +121,7 @@ def find_guards(table: Table, host: str, path: str) -> Guards | None:
     return table[host, max(prefixes, key=len)] if prefixes else None
 
 
-def build_guard_table(spec: Json) -> Table:
+def build_guard_table(spec: ServiceSpec) -> Table:
     labels = labels_of(spec)
     routes = group_by_route(labels)
     table: Table = {}

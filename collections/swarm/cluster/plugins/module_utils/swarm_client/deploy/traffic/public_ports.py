@@ -10,8 +10,8 @@ import ipaddress
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 
-from ...api.answers import Json
-from ...resources.patch import labels_of, read
+from ...api.parts import labels_of, ports_of, spec_of, template_of
+from ...api.schema import PortConfig, ServiceSpec
 from ...resources.publications import list_port_addresses
 from ...rules.findings import Finding, Severity
 from ...rules.programs import BY_PORT
@@ -44,16 +44,16 @@ class PublicPort:
         return program.title if program and self.protocol == "tcp" else ""
 
 
-def list_public_ports(spec: Json | None) -> set[PublicPort]:
+def list_public_ports(spec: ServiceSpec) -> set[PublicPort]:
     """Return a spec's public ports."""
     return {
         PublicPort(port.get("Protocol") or "tcp", port.get("PublishedPort") or 0, port.get("TargetPort") or 0, where)
-        for port in read(spec, "EndpointSpec.Ports") or []
-        if (where := _describe_exposure(spec or {}, port))
+        for port in ports_of(spec)
+        if (where := _describe_exposure(spec, port))
     }
 
 
-def _describe_exposure(spec: Json, port: Json) -> str:
+def _describe_exposure(spec: ServiceSpec, port: PortConfig) -> str:
     """Return where a port is public, or ""."""
     if port.get("PublishMode") == "host":
         return _WITH_A_TASK
@@ -96,16 +96,16 @@ def _format_range(run: list[PublicPort]) -> str:
     return f"ports {first.published}-{last.published}/{first.protocol}"
 
 
-def _is_on_host_network(spec: Json | None, state: State) -> bool:
+def _is_on_host_network(spec: ServiceSpec, state: State) -> bool:
     names = {"host", state.networks.get("host", {}).get("Id")}
-    return any(joined["Target"] in names for joined in read(spec, "TaskTemplate.Networks") or [])
+    return any(joined["Target"] in names for joined in template_of(spec).get("Networks") or [])
 
 
 def describe_opened_ports(state: State, plan: Plan) -> list[str]:
     """Return one note for each port or range that becomes public."""
     notes = []
     for short, change in plan.services.items():
-        present = read(change.current, "Spec")
+        present = spec_of(change.current)
         opened = list_public_ports(change.spec) - list_public_ports(present)
         notes += [f"Becomes public: {_format_range(run)} of {short}, {run[0].where}." for run in _group_ranges(opened)]
         if _is_on_host_network(change.spec, state) and not _is_on_host_network(present, state):
@@ -149,6 +149,6 @@ def check_reopened_databases(plan: Plan) -> list[Finding]:
     return [
         Finding(OPEN, f"{change.name}:{port.target}", f"after the rollback, {_describe_open_database(short, port)}")
         for short, change in plan.services.items()
-        for port in sorted(list_public_ports(change.spec) - list_public_ports(read(change.current, "Spec")))
+        for port in sorted(list_public_ports(change.spec) - list_public_ports(spec_of(change.current)))
         if port.database
     ]

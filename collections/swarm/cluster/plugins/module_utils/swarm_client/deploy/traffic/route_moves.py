@@ -11,8 +11,8 @@ import itertools
 from dataclasses import replace
 from typing import NamedTuple
 
-from ...api.answers import Json
-from ...resources.patch import labels_of
+from ...api.parts import labels_of, spec_of
+from ...api.schema import ServiceSpec
 from ...resources.routes import read_route_claims
 from ...resources.stack_successors import frees_claim, is_in_the_way
 from ...rules import levels
@@ -21,7 +21,7 @@ from ..changes import DeclareService, Plan, Remove
 from ..graphs import Needs, add_waits, sort_needs
 from ..progress import READY
 from ..state import State
-from .guards import OPEN, build_guard_table, find_guards, get_present_spec
+from .guards import OPEN, build_guard_table, find_guards
 
 UNROUTED = Kind("unrouted", Severity.WARNING, "the host name", "The routers stop serving a host name.")
 
@@ -30,14 +30,14 @@ class _Giver(NamedTuple):
     """A service that changes or is removed, with its two specs."""
 
     name: str
-    before: Json
-    after: Json
+    before: ServiceSpec
+    after: ServiceSpec
 
 
 def review_route_moves(wanted: Needs | None, state: State, plan: Plan) -> None:
     """Order the moves, and warn about those that leave a path open. `wanted` has the waits that the files ask for; None
     if the services cannot wait."""
-    givers = [_Giver(it.name, get_present_spec(it), it.spec) for it in plan.services.values()]
+    givers = [_Giver(it.name, spec_of(it.current), it.spec) for it in plan.services.values()]
     givers += [_Giver(name, spec, {}) for name, spec in plan.removed_services.items()]
     routed = [giver for giver in givers if _read_claims(giver.before)]
     for giver, short in itertools.product(routed, plan.services):
@@ -65,7 +65,7 @@ def warn_of_lost_names(state: State, plan: Plan) -> None:
         plan.warn(UNROUTED, host, f"https://{host} is no longer served, because no service keeps a route for it")
 
 
-def _read_claims(spec: Json) -> set[tuple[str, str]]:
+def _read_claims(spec: ServiceSpec) -> set[tuple[str, str]]:
     return read_route_claims(labels_of(spec))
 
 
@@ -74,7 +74,7 @@ def _list_moving_addresses(giver: _Giver, taker: DeclareService) -> list[tuple[s
     old, new, taken = build_guard_table(giver.before), build_guard_table(giver.after), build_guard_table(taker.spec)
     return [
         address
-        for address in sorted(taken.keys() - build_guard_table(get_present_spec(taker)).keys() - new.keys())
+        for address in sorted(taken.keys() - build_guard_table(spec_of(taker.current)).keys() - new.keys())
         if taken[address] and (find_guards(old, *address) or {}).keys() - (find_guards(new, *address) or {}).keys()
     ]
 
@@ -102,9 +102,9 @@ def _let_taker_go_first(giver: _Giver, taker: DeclareService, wanted: Needs, sta
     return True
 
 
-def _frees_more(giver: _Giver, taker: Json) -> bool:
+def _frees_more(giver: _Giver, taker: ServiceSpec) -> bool:
     """Return whether the taker also gets a port or data of the giver, which they must not have at the same time."""
-    old, new = ({**spec, "Labels": {}} for spec in (giver.before, giver.after))
+    old, new = (spec | {"Labels": {}} for spec in (giver.before, giver.after))
     return frees_claim(old, new, taker) or (is_in_the_way(old, taker) and not is_in_the_way(new, taker))
 
 

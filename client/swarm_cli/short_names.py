@@ -7,6 +7,7 @@ import sys
 
 from swarm_client.api.client import join_path
 from swarm_client.api.errors import ClientError
+from swarm_client.api.objects import list_services
 from swarm_client.compose.nodes import ComposeError
 from swarm_client.deploy.data.project_folders import name_folder_volume
 from swarm_client.resources.cluster import read_hostnames
@@ -55,7 +56,7 @@ def _stack(session: Session) -> str:
 def _service(session: Session, term: str) -> str:
     if not (stack := _stack(session)):
         return term
-    services = {service["Spec"]["Name"] for service in session.client.get("/services")}
+    services = {service["Spec"]["Name"] for service in list_services(session.client)}
     name, dot, slot = term.rpartition(".") if term.rpartition(".")[2].isdecimal() else (term, "", "")
     if term in services or name in services:
         return term

@@ -13,6 +13,7 @@ from swarm_client.api.answers import Json
 from swarm_client.api.client import Client, join_path
 from swarm_client.api.errors import ClientError
 from swarm_client.api.polling import ignore, poll
+from swarm_client.api.schema import Backups, DataWarning, Snapshot
 from swarm_client.operations import volume_restore
 from swarm_client.resources import backup_lists
 from swarm_client.resources.backup_jobs import ID, JobFailed, Jobs
@@ -128,17 +129,17 @@ def backups(client: Client, console: Console, name: str, as_json: bool) -> None:
         console.print("\n".join([f"Retention: {describe_keep(keep)}", *describe_former_keep(found)]))
     if next_at := found["Health"].get("NextAt"):
         console.print(f"Next backup: {format_stamp(next_at)}")
-    for text in filter(None, map(found["Health"].get, ("Problem", "Warning"))):
+    for text in filter(None, (found["Health"].get("Problem"), found["Health"].get("Warning"))):
         console.print(f"Warning: {text}")
 
 
-def sort_backups(found: Json) -> list[Json]:
+def sort_backups(found: Backups) -> list[Snapshot]:
     """Return the backups of all places, the newest first."""
     listed = (*found["Snapshots"], *found.get("Elsewhere", ()))
     return sorted(listed, key=lambda one: (one.get("Number", 0), one["Time"]), reverse=True)
 
 
-def _table(found: Json) -> TextTable:
+def _table(found: Backups) -> TextTable:
     table = TextTable("ID", "TIME", "AGE", "CONTENT", "SIZE", "NOTE")
     for one in sort_backups(found):
         note = "" if one.get("Series") == found["Series"] else "earlier data of this name"
@@ -210,7 +211,7 @@ def handover(client: Client, console: Console, node: str, wait: int) -> None:
             break
     else:
         raise ClientError(f"too few other hosts have {', '.join(left)}; the cluster keeps trying to copy them")
-    warnings = client.get("/swarm-agent/v1/volume-warnings", node=node)
+    warnings: list[DataWarning] = client.get("/swarm-agent/v1/volume-warnings", node=node)
     in_folders = [it["Text"] for it in warnings if it.get("Backups")]
     for text in in_folders:
         console.print(f"Warning: {text}")

@@ -13,9 +13,13 @@ from swarm_cli.table import TextTable
 from swarm_cli.verbs import Commands, add_json, add_verb
 from swarm_client.api.client import Client, join_path
 from swarm_client.api.errors import ClientError
+from swarm_client.api.objects import list_nodes
+from swarm_client.api.parts import image_of
+from swarm_client.api.schema import HistoryStep, RebalanceAnswer, Service
 from swarm_client.operations.diagnosis import ProblemList, read_advice, read_problems
-from swarm_client.resources.cluster import count_running_tasks, node_summary, read_membership, set_labels
+from swarm_client.resources.cluster import node_summary, read_membership, set_labels
 from swarm_client.resources.ends import read_explanation
+from swarm_client.resources.typed_cluster import count_running_tasks
 from swarm_client.rules.words import format_count, format_stamp
 
 from . import quorum
@@ -97,7 +101,7 @@ def _show_json(client: Client, console: Console, found: ProblemList, advice: lis
     swarm = _this_host(client, found)
     lists = {}
     if swarm.get("ControlAvailable"):
-        lists = {"Nodes": client.get("/nodes"), "Services": client.get("/v1.41/services", status=True)}
+        lists = {"Nodes": list_nodes(client), "Services": client.get("/v1.41/services", status=True)}
     problems = None if found.unknown else found.problems
     console.print_json(data={"Problems": problems, "Advice": advice, "Host": swarm, **lists})
 
@@ -127,7 +131,7 @@ def _show_state(client: Client, console: Console, swarm: dict[str, Any]) -> None
 def nodes_table(client: Client) -> TextTable:
     """All nodes, managers first."""
     table = TextTable("NODE", "ADDRESS", "STATE", "AVAILABILITY", "MANAGER", "AGENT", "LEVEL")
-    nodes = map(node_summary, client.get("/nodes"))
+    nodes = map(node_summary, list_nodes(client))
     for node in sorted(nodes, key=lambda node: (not node["reachability"], node["hostname"])):
         role = "leader" if node["leader"] else node["reachability"]
         level = node["feature_level"] or ""
@@ -140,13 +144,14 @@ def nodes_table(client: Client) -> TextTable:
 def services_table(client: Client) -> TextTable:
     """A table of all services with their task counts and update status."""
     table = TextTable("SERVICE", "MODE", "RUNNING", "IMAGE", "UPDATE")
-    services = sorted(client.get("/v1.41/services", status=True), key=lambda service: service["Spec"]["Name"])
+    services: list[Service] = client.get("/v1.41/services", status=True)
+    services.sort(key=lambda service: service["Spec"]["Name"])
     running = count_running_tasks(client, services)
     for service, count in zip(services, running, strict=True):
         spec, status = service["Spec"], service.get("ServiceStatus", {})
         mode = next(iter(spec["Mode"]), "")
         counts = f"{count}/{status.get('DesiredTasks', 0)}"
-        image = short_image(spec["TaskTemplate"].get("ContainerSpec", {}).get("Image", ""))
+        image = short_image(image_of(spec))
         update = service.get("UpdateStatus", {})
         progress = ": ".join(part for part in (update.get("State", ""), update.get("Message", "")) if part)
         table.add_row(spec["Name"], mode, counts, image, progress)
@@ -197,7 +202,7 @@ def explain(client: Client, console: Console, term: str, kind: str, json: bool, 
         console.print(format_timeline(answer["Timeline"], answer["Notices"]))
 
 
-def history_table(steps: list[dict[str, Any]]) -> TextTable:
+def history_table(steps: list[HistoryStep]) -> TextTable:
     """A table of tasks and why each was created, newest first."""
     table = TextTable("CREATED", "TASK", "NODE", "STATE", "WHY")
     for step in steps:
@@ -227,7 +232,7 @@ def rebalance(client: Client, console: Console, service: str, dry_run: bool, aut
         set_labels(client, {REBALANCE: "auto" if auto == "on" else ""})
         console.print(f"automatic rebalancing is {auto}")
         return
-    answer = client.post("/swarm-agent/v1/rebalance", {"Service": service, "DryRun": dry_run})
+    answer: RebalanceAnswer = client.post("/swarm-agent/v1/rebalance", {"Service": service, "DryRun": dry_run})
     moves = answer["Moves"]
     if moves:
         table = TextTable("SERVICE", "SLOT", "FROM", "TO", "REASON")

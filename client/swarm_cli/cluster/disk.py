@@ -15,9 +15,9 @@ from rich.console import Console
 from swarm_cli.questions import ask_consent
 from swarm_cli.table import TextTable, harmless
 from swarm_cli.verbs import Commands, add_group, add_json, add_verb
-from swarm_client.api.answers import Json
 from swarm_client.api.client import Client, join_path
 from swarm_client.api.errors import ClientError
+from swarm_client.api.schema import DiskUsage, Node
 from swarm_client.operations import disks
 from swarm_client.rules.words import format_count, format_size, format_stamp, join_names
 
@@ -52,7 +52,7 @@ def show_usage(client: Client, console: Console, node: str | None, as_json: bool
         raise ClientError(harmless("\n".join(["the usage is incomplete", *errors])))
 
 
-def _format_disk(hostname: str, disk: Json) -> str:
+def _format_disk(hostname: str, disk: DiskUsage) -> str:
     groups: dict[tuple[str, str], Counter[str]] = defaultdict(Counter)
     for item in disk["Items"]:
         groups[item["Stack"], item["Kind"]][item["Name"]] += item["Size"]
@@ -127,7 +127,8 @@ def release_reserve(client: Client, console: Console, node: str) -> None:
     The agent restores the reserve when the disk has room again."""
     if not (freed := disks.release_reserve(client, node)):
         cause = f"{node} reports no full disk"
-        if any(it.get("Full") for it in client.get(join_path("/nodes", node))["Description"].get("ShortDisks", ())):
+        found: Node = client.get(join_path("/nodes", node))
+        if any(it.get("Full") for it in found["Description"].get("ShortDisks", ())):
             cause = f"{node} has no reserve left to release on its full disk"
         raise ClientError(f"nothing was freed: {cause}", remedy=f"see `swarm disk usage {node}`")
     console.print(f"freed {format_size(freed)} on {node}")

@@ -12,6 +12,7 @@ from swarm_cli.verbs import Commands, add_json, add_verb
 from swarm_client.api.client import Client
 from swarm_client.api.errors import ClientError
 from swarm_client.api.polling import ignore
+from swarm_client.api.schema import HostEncryption
 from swarm_client.operations.encryption import PATH, await_setting, find_obstacles, read_report
 from swarm_client.resources.cluster import set_labels
 
@@ -79,7 +80,7 @@ def show_encryption(client: Client, console: Console) -> None:
         _show(console, report)
 
 
-def of_this_host(told: dict[str, Any] | None) -> str:
+def of_this_host(told: HostEncryption | None) -> str:
     """What a host does, from the field `encryption` of its mesh report."""
     if not told:
         return f"{DOES[OFF]}, except on networks with the option encrypted"

@@ -13,8 +13,6 @@ Services need none of this: a host that lacks the image of a task gets it from o
 
 from __future__ import annotations
 
-from typing import Any
-
 from rich.console import Console
 
 from swarm_agent.model.image.images import SHARING
@@ -23,6 +21,7 @@ from swarm_cli.verbs import Commands, add_group, add_json, add_verb
 from swarm_client.api.client import Client
 from swarm_client.api.errors import ClientError
 from swarm_client.api.polling import FOREVER
+from swarm_client.api.schema import HostImage, ImageSafety
 from swarm_client.resources import image_copies
 from swarm_client.resources.cluster import set_labels
 from swarm_client.resources.volumes import read_feature_level
@@ -84,7 +83,7 @@ def copies(client: Client, console: Console, as_json: bool, without: str, wait: 
             )
 
 
-def spares(found: list[dict[str, Any]]) -> TextTable:
+def spares(found: list[ImageSafety]) -> TextTable:
     table = TextTable("IMAGE", "IMAGE ID", "NEEDED BY", "SPARES", "STATE")
     for one in found:
         name, _, digest = one["Reference"].partition("@")
@@ -96,7 +95,7 @@ def spares(found: list[dict[str, Any]]) -> TextTable:
     return table
 
 
-def hosts(found: list[dict[str, Any]]) -> TextTable:
+def hosts(found: list[HostImage]) -> TextTable:
     """A table of one image's state on each host."""
     table = TextTable("HOST", "IMAGE ID", "SIZE", "STATE")
     for one in found:
@@ -107,9 +106,9 @@ def hosts(found: list[dict[str, Any]]) -> TextTable:
     return table
 
 
-def images(found: list[dict[str, Any]]) -> TextTable:
+def images(found: list[HostImage]) -> TextTable:
     """All images with their hosts."""
-    rows: dict[tuple[str, str], list[dict[str, Any]]] = {}
+    rows: dict[tuple[str, str], list[HostImage]] = {}
     for one in found:
         for tag in one["Tags"] or (["<none>"] if one.get("ID") else []):
             rows.setdefault((tag, one["ID"]), []).append(one)

@@ -16,6 +16,7 @@ from swarm_cli.table import TextTable
 from swarm_cli.verbs import Commands, add_verb
 from swarm_client.api.client import Client
 from swarm_client.api.errors import ClientError, convert_error
+from swarm_client.api.objects import list_networks
 from swarm_client.resources.cluster import read_hostnames
 from swarm_client.rules.words import format_count
 
@@ -189,7 +190,7 @@ def questions(client: Client, text: str, kind: str) -> tuple[list[str], str]:
     network is queried on every network."""
     with contextlib.suppress(ValueError):
         return [ipaddress.ip_address(text).reverse_pointer], "PTR"
-    name, listed = text.rstrip("."), client.get("/networks")
+    name, listed = text.rstrip("."), list_networks(client)
     networks = sorted(one["Name"] for one in listed if one.get("Scope") == "swarm" and not one.get("Ingress"))
     if kind == "PTR" or any(name.lower().endswith(f".{network.lower()}") for network in networks):
         return [name], kind

@@ -22,6 +22,7 @@ from swarm_cli.table import TextTable
 from swarm_cli.verbs import Commands, add_json, add_verb
 from swarm_client.api.client import Client
 from swarm_client.api.errors import ClientError, convert_error
+from swarm_client.api.objects import inspect_cluster
 from swarm_client.operations import offsite
 from swarm_client.rules.remedies import DISASTERS_PAGE
 from swarm_client.rules.words import format_stamp
@@ -80,7 +81,7 @@ def set_repository(
     if before.repository not in ("", repository):
         ask_on_terminal(f"Stop copying to {before.repository}, and delete its keys from the cluster?", yes)
     if not before.password_secret:
-        password_file = password_file or Path.home() / f"swarm-state-{client.get('/swarm')['ID'][:12]}.key"
+        password_file = password_file or Path.home() / f"swarm-state-{inspect_cluster(client)['ID'][:12]}.key"
         if not password_file.exists():
             _write_password(password_file)
             console.print(f"A new password for the state backups is in {password_file}.")

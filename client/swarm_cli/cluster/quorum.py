@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 from rich.console import Console
 
 from swarm_agent.model.errors import WAY_TO_QUORUM, split_code
 from swarm_client.api.client import Client
 from swarm_client.api.errors import ClientError
 from swarm_client.api.polling import poll
+from swarm_client.api.schema import QuorumReport
 from swarm_client.rules.words import format_count
 
 PATH = "/swarm-agent/v1/quorum"
@@ -17,18 +16,18 @@ ELECTION = 3.0  # seconds that the managers may need to replace a leader
 POLL = 0.25  # seconds
 
 
-def without_leader(client: Client) -> dict[str, Any] | None:
+def without_leader(client: Client) -> QuorumReport | None:
     """This host's report if it is a manager that finds no leader; otherwise None. Raises NoAnswer."""
     for _waited in poll(ELECTION, POLL):
-        report = dict(client.optional(PATH) or {})
-        if not report.get("Nodes") or report["HasLeader"]:
+        report: QuorumReport | None = client.optional(PATH)
+        if not report or not report.get("Nodes") or report["HasLeader"]:
             return None
         if report.get("Leaderless", 0) >= ELECTION:
             break
     return report
 
 
-def refuse(report: dict[str, Any], console: Console, as_json: bool) -> None:
+def refuse(report: QuorumReport, console: Console, as_json: bool) -> None:
     """Show what this manager knows, and raise ClientError with the way out."""
     managers = sorted((node for node in report["Nodes"] if node["Votes"]), key=lambda node: node["Hostname"])
     if not as_json:

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import time
 
-from swarm_client.api.answers import Json
+from swarm_client.api.schema import Backups
 from swarm_client.resources.backup_jobs import Outcome
 from swarm_client.rules.keep_rules import GRACE_DAYS, MAX_MANUAL, describe_keep
 from swarm_client.rules.words import format_count, parse_stamp
 
 
-def describe_expiry(outcome: Outcome, found: Json) -> list[str]:
+def describe_expiry(outcome: Outcome, found: Backups) -> list[str]:
     """Return the lines that follow a manual backup. `found` is the list of the volume's backups."""
     if outcome.snapshot is None or not outcome.snapshot.cause:
         return [
@@ -29,7 +29,7 @@ def describe_expiry(outcome: Outcome, found: Json) -> list[str]:
     return [stay, *lines, *describe_former_keep(found)]
 
 
-def describe_former_keep(found: Json) -> list[str]:
+def describe_former_keep(found: Backups) -> list[str]:
     """Return a line about retention rules that were lowered and still apply."""
     if not (former := found.get("FormerKeep")):
         return []

@@ -26,6 +26,8 @@ from swarm_cli.verbs import Commands, add_group, add_json, add_verb
 from swarm_client.api.answers import Json
 from swarm_client.api.client import Client
 from swarm_client.api.errors import ClientError
+from swarm_client.api.objects import Blob, list_blobs, list_services
+from swarm_client.api.parts import labels_of
 from swarm_client.resources.blobs import users_of
 from swarm_client.resources.cluster import read_labels
 from swarm_client.resources.volumes import list_managed_volumes
@@ -48,7 +50,7 @@ def add_commands(commands: Commands) -> None:
 
 def create(client: Client, console: Console, name: str, file: str) -> None:
     """Store the bytes of a file or a pipe as they are. At a terminal, prompt for one line without showing it."""
-    for secret in (it for it in client.get("/secrets") if it["Spec"]["Name"].lower() == name.lower()):
+    for secret in (it for it in list_blobs(client, "secret") if it["Spec"]["Name"].lower() == name.lower()):
         remedy = (
             "create a secret with another name, put that name into the label or setting, deploy, "
             f"and run `swarm secret rm {name}`"
@@ -65,8 +67,8 @@ def create(client: Client, console: Console, name: str, file: str) -> None:
     console.print(f"secret {name} is created")
 
 
-def _stack_of(secret: Json) -> str:
-    return str((secret["Spec"].get("Labels") or {}).get(STACK, ""))
+def _stack_of(secret: Blob) -> str:
+    return labels_of(secret).get(STACK, "")
 
 
 def _read(name: str, file: str) -> bytes:
@@ -107,10 +109,10 @@ def ls(client: Client, console: Console, as_json: bool) -> None:
 
 
 def _rows(client: Client) -> list[Json]:
-    services, settings = client.get("/services"), read_labels(client)
+    services, settings = list_services(client), read_labels(client)
     volumes = list_managed_volumes(client)
     rows = []
-    for secret in sorted(client.get("/secrets"), key=lambda it: it["Spec"]["Name"]):
+    for secret in sorted(list_blobs(client, "secret"), key=lambda it: it["Spec"]["Name"]):
         name = secret["Spec"]["Name"]
         users = users_of("secret", secret, services)
         rows.append(

@@ -21,6 +21,7 @@ from swarm_cli.questions import add_yes, ask_on_terminal, ask_to_overwrite
 from swarm_cli.verbs import Commands, add_group, add_json, add_verb
 from swarm_client.api.client import Client
 from swarm_client.api.errors import ApiError, ClientError
+from swarm_client.api.schema import Backups
 from swarm_client.resources import backup_lists
 from swarm_client.resources.backup_jobs import ID
 from swarm_client.resources.volumes import make_volume_path
@@ -93,7 +94,8 @@ def set_plan(
 def _read_repository(client: Client) -> str:
     """Return where the state backups go; "" if they are off."""
     try:
-        return str(client.get(make_volume_path(STATE, "backups")).get("Repository", ""))
+        backups: Backups = client.get(make_volume_path(STATE, "backups"))
+        return backups.get("Repository", "")
     except ApiError as error:
         if error.status >= 500:
             raise

@@ -21,9 +21,10 @@ from swarm_agent.model.volume.volume_labels import NAME
 from swarm_agent.model.volume.volumes import VolumeState
 from swarm_cli.questions import ask_consent
 from swarm_cli.verbs import Commands, add_verb
-from swarm_client.api.answers import Json
 from swarm_client.api.client import PIECE, Client, join_path
 from swarm_client.api.errors import ClientError, NoAnswer
+from swarm_client.api.objects import list_nodes
+from swarm_client.api.schema import Node
 from swarm_client.resources import backup_lists, volume_changes
 from swarm_client.resources.backup_jobs import Jobs
 from swarm_client.resources.cluster import read_membership
@@ -153,7 +154,7 @@ def _advise_undo(client: Client, before: VolumeInfo, imported: str) -> str:
     return f"{advice}; `swarm volume inspect {before.name}` lists any former data"
 
 
-def _host_for(client: Client, volume: VolumeInfo, volumes: list[VolumeInfo], term: str) -> Json:
+def _host_for(client: Client, volume: VolumeInfo, volumes: list[VolumeInfo], term: str) -> Node:
     if volume.move is not None:
         raise ClientError(f"volume {volume.name} is moving", remedy="try again afterwards")
     if volume.state == "unavailable" and not term:
@@ -161,7 +162,7 @@ def _host_for(client: Client, volume: VolumeInfo, volumes: list[VolumeInfo], ter
             f"the host of volume {volume.name} is down", remedy="if it is lost, choose another host with --node"
         )
     if term or volume.node_id:
-        chosen: Json = client.get(join_path("/nodes", term or volume.node_id))
+        chosen: Node = client.get(join_path("/nodes", term or volume.node_id))
         if volume.node_id not in ("", chosen["ID"]) and volume.state != "unavailable":
             raise ClientError(
                 f"volume {volume.name} can only be imported on its owner, {volume.hostname}",
@@ -172,11 +173,11 @@ def _host_for(client: Client, volume: VolumeInfo, volumes: list[VolumeInfo], ter
     near = Counter(it.node_id for it in volumes if _stack_of(it.name) == _stack_of(volume.name))
     own = read_membership(client)["NodeID"]
     usable = [
-        it for it in client.get("/nodes") if (it["Status"]["State"], it["Spec"]["Availability"]) == ("ready", "active")
+        it for it in list_nodes(client) if (it["Status"]["State"], it["Spec"]["Availability"]) == ("ready", "active")
     ]
     if not usable:
         raise ClientError("no node is ready and active")
-    return dict(max(usable, key=lambda it: (near[it["ID"]], it["ID"] == own)))
+    return max(usable, key=lambda it: (near[it["ID"]], it["ID"] == own))
 
 
 def _stack_of(name: str) -> str:

@@ -27,6 +27,7 @@ from swarm_cli.table import TextTable
 from swarm_cli.verbs import Commands, add_group, add_json, add_verb
 from swarm_client.api import polling
 from swarm_client.api.client import Client
+from swarm_client.api.schema import Backups
 from swarm_client.resources import volume_changes
 from swarm_client.resources.cluster import read_labels, set_labels
 from swarm_client.resources.kills import KillWatch
@@ -244,10 +245,10 @@ def rm(client: Client, console: Console, names: list[str], yes: bool) -> None:
     """Delete volumes with their data and the old copies of their moves. Backups and other copies stay."""
     ask_on_terminal(f"Delete {', '.join(names)} with all data? Only a backup can bring it back.", yes)
     for name in names:
-        backups = client.optional(f"{make_volume_path(name)}/backups") or {}
+        backups: Backups | None = client.optional(f"{make_volume_path(name)}/backups")
         _remove(client, name, keep_data=False)
         console.print(f"volume {name} is deleted")
-        for copy in backups.get("Copies", ()):
+        for copy in (backups or {}).get("Copies", ()):
             console.print(f"  its backups stay in {place(copy)}")
 
 

@@ -7,8 +7,8 @@ from collections.abc import Collection
 
 from rich.console import Console
 
-from swarm_client.api.answers import Json
 from swarm_client.api.client import Client
+from swarm_client.api.schema import RepositoryCopy
 from swarm_client.resources import volume_changes
 from swarm_client.rules.words import format_age, format_size, parse_stamp
 
@@ -17,7 +17,7 @@ def age(stamp: str) -> str:
     return format_age(time.time() - parse_stamp(stamp))
 
 
-def place(copy: Json) -> str:
+def place(copy: RepositoryCopy) -> str:
     """Where a copy of a repository in the cluster is."""
     return f"{copy.get('Hostname')}:{copy.get('Path')} ({format_size(copy['Size'])})"
 

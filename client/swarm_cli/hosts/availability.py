@@ -14,14 +14,16 @@ from dataclasses import dataclass
 from difflib import get_close_matches
 
 from swarm_cli.output import Output
-from swarm_client.api.answers import Json
 from swarm_client.api.client import SOCKET, Client
 from swarm_client.api.errors import ClientError
+from swarm_client.api.objects import inspect_node, list_nodes
 from swarm_client.api.reading import Access
+from swarm_client.api.schema import Node
 from swarm_client.operations import availability, readiness
 from swarm_client.resources import volume_changes
-from swarm_client.resources.cluster import named_node, node_summary, update_spec
+from swarm_client.resources.cluster import named_node, node_summary
 from swarm_client.resources.routes import ROUTER_LABEL
+from swarm_client.resources.typed_cluster import update_node
 from swarm_client.transport.endpoint import Endpoint
 from swarm_client.transport.manager import PATIENCE, connect_manager
 from swarm_client.transport.target import Target
@@ -86,7 +88,7 @@ def _set(operation: Operation, name: str, wanted: str, **flags: int | None) -> t
             {it.name: hosts[it.name] for it in servers if it.is_manager or server in (it, None)}, flags
         )
         with _manager(operation, servers) as client:
-            node_id = _node_id(operation, client.get("/nodes"), name, server, hosts)
+            node_id = _node_id(operation, list_nodes(client), name, server, hosts)
             hostname = _change(operation, Access(client, False, settings.timeout), name, node_id, wanted, settings)
         shown = name if hostname == name else f"{name} (node {hostname})"
     except NeedsPlaybook as reason:
@@ -137,7 +139,7 @@ def _manager(operation: Operation, servers: list[Server]) -> Iterator[Client]:
 
 
 def _node_id(
-    operation: Operation, nodes: list[Json], name: str, server: Server | None, hosts: Mapping[str, Described]
+    operation: Operation, nodes: list[Node], name: str, server: Server | None, hosts: Mapping[str, Described]
 ) -> str:
     """A name in the inventory may be another node's hostname. So the host is asked, unless its address fits too."""
     summaries, listed = [node_summary(node) for node in nodes], {}
@@ -169,7 +171,7 @@ def _own_id(operation: Operation, server: Server) -> str:
 def _change(operation: Operation, access: Access, name: str, node_id: str, wanted: str, settings: Settings) -> str:
     """Returns the node's hostname. In a command, that may mean another host of the inventory than `name`."""
     client, warnings = access.client, list[str]()
-    node = client.get(f"/nodes/{node_id}")
+    node = inspect_node(client, node_id)
     hostname, restarting = (
         node_summary(node)["hostname"] or node_id,
         availability.list_restarting_volumes(client, node, wanted),
@@ -177,7 +179,7 @@ def _change(operation: Operation, access: Access, name: str, node_id: str, wante
     with _step(operation, "Set the availability", warnings):
         if wanted == "drain":
             availability.check_drain(client, node, settings.drop_writes, warnings)
-        update_spec(client, f"/nodes/{node_id}", lambda spec: {**spec, "Availability": wanted})
+        update_node(client, node_id, lambda spec: {**spec, "Availability": wanted})
     # Other hosts may be down. An activation does not wait for services, which may be broken for other reasons.
     is_drain = wanted == "drain"
     checks = {"nodes": [] if is_drain else [node_id], "managers": False, "services": is_drain, "drained_slots": True}

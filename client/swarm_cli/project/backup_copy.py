@@ -12,20 +12,22 @@ from swarm_agent.model.volume.volume_labels import local_mounts, name_of
 from swarm_client.api.answers import Json
 from swarm_client.api.errors import ClientError
 from swarm_client.api.polling import Tell
+from swarm_client.api.schema import Backups, Service
 from swarm_client.operations import backup_reads
 from swarm_client.resources import backup_lists
 from swarm_client.resources.backup_jobs import Backup, Jobs
 from swarm_client.resources.volumes import make_volume_path
 
 
-def choose_backups(jobs: Jobs, service: Json, slot: int, term: str) -> dict[str, Backup]:
+def choose_backups(jobs: Jobs, service: Service, slot: int, term: str) -> dict[str, Backup]:
     """Return the backups of one replica's volumes, by name. Raises ClientError."""
     backup_lists.read_time(term)
     backup_reads.require_level(jobs.client)
     spec = service["Spec"]
     mounts = local_mounts(msgspec.convert(spec["TaskTemplate"], TaskSpec))
     names = sorted({name_of(mount, spec["Name"], slot) for mount in mounts} - {""})
-    saved = [name for name in names if (jobs.client.find(make_volume_path(name, "backups")) or {}).get("Repository")]
+    found: dict[str, Backups | None] = {name: jobs.client.find(make_volume_path(name, "backups")) for name in names}
+    saved = [name for name, backups in found.items() if backups and backups.get("Repository")]
     if not saved:
         raise ClientError(
             f"replica {slot} of {spec['Name']} has no volume with backups", remedy="see `swarm volume ls`"

@@ -14,8 +14,8 @@ from swarm_cli.output import Output
 from swarm_cli.questions import add_yes, ask_on_terminal, is_attended
 from swarm_cli.session import Session
 from swarm_client.api import caller
-from swarm_client.api.answers import Json
 from swarm_client.api.errors import ApiError, ClientError
+from swarm_client.api.schema import Task
 
 from .cp_mounts import check_source, check_target
 from .stack import Stack
@@ -97,7 +97,7 @@ def _find_overwritten(source: str, target: str, exists: Callable[[str], bool]) -
     return target if exists(target) else ""
 
 
-def _exists_in_tasks(stack: Stack, tasks: list[Json], path: str) -> bool:
+def _exists_in_tasks(stack: Stack, tasks: list[Task], path: str) -> bool:
     for task in tasks:
         try:
             stack.client.call("HEAD", f"/containers/{task['ID']}/archive", {"path": path})

@@ -9,11 +9,11 @@ import os
 import posixpath
 from pathlib import PurePosixPath
 
-from swarm_client.api.answers import Json
 from swarm_client.api.errors import ClientError
+from swarm_client.api.parts import file_name_of
+from swarm_client.api.schema import Task
 from swarm_client.deploy.data.project_folders import CONTENT
 from swarm_client.deploy.state import list_mounts
-from swarm_client.resources.patch import read
 
 _TMPFS, _FILE = "tmpfs", "secret or config"
 _OF_THE_SYSTEM = tuple(map(PurePosixPath, ("/dev", "/proc", "/sys")))
@@ -22,7 +22,7 @@ Mounts = dict[PurePosixPath, str]
 """The type of each target."""
 
 
-def check_target(task: Json, source: str, path: str) -> list[str]:
+def check_target(task: Task, source: str, path: str) -> list[str]:
     """Return the warnings. Raises ClientError if the task would not see all of the local `source` at `path`."""
     mounts, name = _mounts_of(task), os.path.basename(source.rstrip("/"))
     root = _absolute(path) / ("" if source == "-" or name == ".." else name)
@@ -38,7 +38,7 @@ def check_target(task: Json, source: str, path: str) -> list[str]:
     return [f"{it} {text}" for it in reached if mounts[it] == CONTENT]
 
 
-def check_source(task: Json, path: str) -> list[str]:
+def check_source(task: Task, path: str) -> list[str]:
     """Return a warning for each part that a copy of `path` lacks. Raises ClientError if that is all of it."""
     mounts, root = _mounts_of(task), _absolute(path)
     target = _mount_at(mounts, root)
@@ -54,14 +54,14 @@ def _absolute(path: str, folder: str = "/") -> PurePosixPath:
     return PurePosixPath(posixpath.normpath("/" + posixpath.join(folder, path).lstrip("/")))
 
 
-def _mounts_of(task: Json) -> Mounts:
+def _mounts_of(task: Task) -> Mounts:
     mounts = dict.fromkeys(_OF_THE_SYSTEM, _TMPFS)
     for mount in list_mounts({"TaskTemplate": task["Spec"]}):
         mounts[_absolute(mount["Target"])] = mount.get("Type", "")
-    for key, folder in (("Secrets", "/run/secrets"), ("Configs", "/")):
-        for entry in read(task, f"Spec.ContainerSpec.{key}") or ():
-            if name := read(entry, "File.Name"):
-                mounts[_absolute(name, folder)] = _FILE
+    container = task["Spec"].get("ContainerSpec", {})
+    for entries, folder in ((container.get("Secrets"), "/run/secrets"), (container.get("Configs"), "/")):
+        for name in filter(None, map(file_name_of, entries or ())):
+            mounts[_absolute(name, folder)] = _FILE
     return mounts
 
 

@@ -15,6 +15,7 @@ from swarm_client.api.answers import Json
 from swarm_client.api.client import Client
 from swarm_client.api.errors import ClientError
 from swarm_client.api.polling import poll
+from swarm_client.api.schema import Service, Task
 from swarm_client.resources.backup_jobs import Jobs
 from swarm_client.transport.streams import open_stream
 
@@ -63,7 +64,7 @@ def execute(session: Session, options: argparse.Namespace, output: Output) -> in
             raise
 
 
-def _run_on_backup(stack: Stack, service: Json, command: Json, options: argparse.Namespace, output: Output) -> int:
+def _run_on_backup(stack: Stack, service: Service, command: Json, options: argparse.Namespace, output: Output) -> int:
     from . import backup_copy  # it loads the agent's model, which other commands need not wait for
 
     slot = options.index or 1
@@ -112,7 +113,7 @@ def _exit_code(client: Client, id_: str) -> int | None:
     return None if found["Running"] else found["ExitCode"]
 
 
-def _interrupt(client: Client, task: Json, id_: str, output: Output) -> None:
+def _interrupt(client: Client, task: Task, id_: str, output: Output) -> None:
     """The engine would let the command run on."""
     path = f"/swarm-agent/v1/nodes/{task['NodeID']}/execs/{id_}/interrupt"
     try:

@@ -15,9 +15,9 @@ from swarm_cli.arguments import Commands, add_verb, positive
 from swarm_cli.output import Output
 from swarm_cli.session import Session
 from swarm_client.api import caller
-from swarm_client.api.answers import Json
 from swarm_client.api.errors import ApiError, ClientError, Kind
 from swarm_client.api.levels import lacks_call
+from swarm_client.api.schema import Task
 from swarm_client.rules import levels
 from swarm_client.transport.streams import PIECE, Stream, open_stream
 
@@ -146,7 +146,7 @@ class Replica:
             raise ClientError(f"cannot connect to {place}: {error.reason}") from None
 
 
-def _path(task: Json) -> str:
+def _path(task: Task) -> str:
     return f"/swarm-agent/v1/nodes/{task['NodeID']}/ports/{task['ID']}"
 
 

@@ -15,8 +15,6 @@ from swarm_client.rules import levels
 from .known import check_name
 from .stack import Stack, format_local_time
 
-_FIELDS = ("Number", "CreatedAt", "User", "Commit", "Result", "Restores", "Kept", "Images", "LostImages", "Source")
-
 
 def add_commands(commands: Commands) -> None:
     add_format(add_verb(commands, "history", history, "list the project's deployments"))
@@ -43,10 +41,22 @@ def history(session: Session, output: Output, form: str) -> None:
 
 
 def _make_document(entry: Entry, lost: set[str]) -> Json:
-    lost_images = sorted(lost.intersection(entry.images))
-    fields = {key: entry.json.get(key) for key in _FIELDS}
-    fields |= {"LostImages": lost_images, "Kept": entry.kept and not lost_images, "Allowed": entry.allowed}
-    return {**fields, "Backups": list_finished_backups(entry), "Evidence": entry.evidence}
+    found, lost_images = entry.json, sorted(lost.intersection(entry.images))
+    return {
+        "Number": found.get("Number"),
+        "CreatedAt": found.get("CreatedAt"),
+        "User": found.get("User"),
+        "Commit": found.get("Commit"),
+        "Result": found.get("Result"),
+        "Restores": found.get("Restores"),
+        "Kept": entry.kept and not lost_images,
+        "Images": found.get("Images"),
+        "LostImages": lost_images,
+        "Source": found.get("Source"),
+        "Allowed": entry.allowed,
+        "Backups": list_finished_backups(entry),
+        "Evidence": entry.evidence,
+    }
 
 
 def _describe_evidence(entry: Entry, stack: str) -> str:

@@ -6,9 +6,9 @@ from swarm_cli.arguments import Commands, add_format, add_services, add_verb, po
 from swarm_cli.output import Output
 from swarm_cli.session import Session
 from swarm_cli.verbs import add_group
-from swarm_client.api.answers import Json
 from swarm_client.api.errors import ApiError, ClientError, NoAnswer
 from swarm_client.api.polling import FOREVER
+from swarm_client.api.schema import ListedRun
 from swarm_client.resources import jobs
 from swarm_client.resources.ends import LAST_LINES
 from swarm_client.resources.logs import read_last_lines
@@ -48,25 +48,26 @@ def list_runs(session: Session, output: Output, services: list[str], is_all: boo
         raise
     except ClientError as error:
         raise ClientError(error.reason, remedy="`swarm explain JOB` lists the runs of a removed job") from None
-    found = [{"Service": stack.short(it), **jobs.read_runs(stack.client, it["ID"])} for it in chosen]
-    for job in found:
+    found = {stack.short(it): jobs.read_runs(stack.client, it["ID"]) for it in chosen}
+    for job in found.values():
         job["Runs"] = job.pop("FormerRuns") + job["Runs"]
     if form == "json":
-        output.json(found)
+        output.json([{"Service": name, **job} for name, job in found.items()])
         return
     rows = []
-    for job in found:
+    for name, job in found.items():
         older = [run for run in job["Runs"][:-NEWEST] if is_all or run["Result"] != jobs.SUCCEEDED]
-        rows += [(job["Service"], *_make_cells(run)) for run in (*older, *job["Runs"][-NEWEST:])]
+        rows += [(name, *_make_cells(run)) for run in (*older, *job["Runs"][-NEWEST:])]
     if rows:
         output.table(("JOB", "RUN", "STARTED", "DURATION", "RESULT", "HOST", "TASK", "CAUSE"), rows)
     else:
         output.aside("No run is recorded" if found else f"There are no jobs in {stack}")
-    for job in (it for it in found if it["NextAt"]):
-        output.aside(f"{job['Service']} runs next at {format_stamp(job['NextAt'])} ({job['Schedule']})")
+    for name, job in found.items():
+        if job["NextAt"]:
+            output.aside(f"{name} runs next at {format_stamp(job['NextAt'])} ({job['Schedule']})")
 
 
-def _make_cells(run: Json) -> tuple[object, ...]:
+def _make_cells(run: ListedRun) -> tuple[object, ...]:
     notes = [run["Text"], run["Remedy"]] if run["Result"] != jobs.SUCCEEDED or run["Remedy"] else []
     if run["Count"] > 1:
         notes.append(f"the last of {run['Count']} since {format_stamp(run['FirstTime'])}")

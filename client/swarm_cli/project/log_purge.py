@@ -4,10 +4,9 @@ from __future__ import annotations
 
 from swarm_cli.session import Session
 from swarm_client.api import caller
-from swarm_client.api.answers import Json
 from swarm_client.api.errors import ClientError
+from swarm_client.api.schema import Task
 from swarm_client.resources.logs import GAP, Search, purge_logs
-from swarm_client.resources.patch import read
 
 from .known import check_name
 from .log_streams import EngineLog
@@ -34,10 +33,10 @@ def purge_stack(session: Session, stack: Stack, has_consent: bool) -> None:
     output.line("The logs are deleted on all hosts.")
 
 
-def _has_other_lines(stack: Stack, task: Json) -> bool:
+def _has_other_lines(stack: Stack, task: Task) -> bool:
     """Tell whether a task that no host keeps has a log. Its spec does not name the engine's default driver."""
-    driver = read(task, "Spec.LogDriver.Name")
+    driver = task.get("Spec", {}).get("LogDriver", {}).get("Name")
     if driver and driver != "json-file":
-        return bool(driver != "none")
+        return driver != "none"
     log = EngineLog(stack.manager.socket, task, "", {"tail": 1})
     return bool(list(log.lines(follow=False)) or log.problem)

@@ -10,7 +10,7 @@ from datetime import datetime
 
 from swarm_client.api.answers import Json
 from swarm_client.api.errors import ClientError
-from swarm_client.resources.patch import read
+from swarm_client.api.schema import Task
 from swarm_client.rules.patterns import ContextWindow
 from swarm_client.rules.values import SECOND
 from swarm_client.transport.streams import SYSTEM, open_stream
@@ -28,7 +28,7 @@ class EngineLog:
     """One task's log. `query` advances, so that `lines` can be called again after a break."""
 
     socket: str
-    task: Json
+    task: Task
     name: str
     query: Json
     problem: str = ""
@@ -47,9 +47,10 @@ class EngineLog:
     def lines(self, follow: bool) -> Iterator[Line]:
         was_over = self.task["Status"]["State"] not in ("starting", "running")
         path, query = f"/tasks/{self.task['ID']}/logs", {"stdout": 1, "stderr": 1, "timestamps": 1, **self.query}
+        has_terminal = self.task.get("Spec", {}).get("ContainerSpec", {}).get("TTY", False)
         try:
             with contextlib.closing(open_stream(self.socket, "GET", path, follow=int(follow), **query)) as stream:
-                for line in _split(stream.read_frames(bool(read(self.task, "Spec.ContainerSpec.TTY")))):
+                for line in _split(stream.read_frames(has_terminal)):
                     if line.startswith(_INCOMPLETE):  # a terminal has no stream for it; a task's lines have stamps
                         raise _incomplete(line)
                     stamp = line[:30].decode() if _STAMP.match(line) else ""

@@ -22,10 +22,9 @@ from swarm_cli.arguments import Commands, add_services, add_verb, positive
 from swarm_cli.output import Output
 from swarm_cli.session import Session
 from swarm_client.api import caller
-from swarm_client.api.answers import Json
 from swarm_client.api.errors import ClientError
+from swarm_client.api.schema import Service
 from swarm_client.resources.logs import FAILED, UNREACHABLE, Search
-from swarm_client.resources.patch import read
 from swarm_client.resources.volumes import read_feature_level, require_release
 from swarm_client.rules import levels
 from swarm_client.rules.patterns import COLOURS, MOST_CONTEXT, SEPARATOR, ContextWindow, compile_pattern
@@ -113,13 +112,13 @@ class _Reader:
         self._width = 0
         self._times = {"since": format_timestamp(options.since), "until": format_timestamp(options.until)}
 
-    def find(self, services: list[Json], tail: str) -> None:
+    def find(self, services: list[Service], tail: str) -> None:
         """Bring `logs` up to date."""
         stack, options, by_id, found = self._stack, self._options, {it["ID"]: it for it in services}, {}
         for task in stack.tasks(services):
-            is_logged = read(task, "Spec.LogDriver.Name") != "none" or options.services
+            is_logged = task.get("Spec", {}).get("LogDriver", {}).get("Name") != "none" or options.services
             if (
-                read(task, "Status.ContainerStatus.ContainerID")
+                task["Status"].get("ContainerStatus", {}).get("ContainerID")
                 and is_logged
                 and options.index in (None, task.get("Slot"))
                 and task["ID"].startswith(options.task or "")
@@ -313,7 +312,7 @@ def _check_options(options: argparse.Namespace) -> None:
         raise ClientError("--purge deletes all logs of the stack, so nothing was changed", remedy=remedy)
 
 
-def _choose_services(stack: Stack, names: list[str], logged: list[str]) -> list[Json]:
+def _choose_services(stack: Stack, names: list[str], logged: list[str]) -> list[Service]:
     """Return the named services that still exist, or all. `logged` are those with kept logs. Raises ClientError."""
     if not logged:
         return stack.services(names, runs=True)

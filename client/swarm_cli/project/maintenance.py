@@ -7,8 +7,8 @@ import argparse
 from swarm_cli.arguments import Commands, add_format, add_group, add_timeout, add_verb, positive
 from swarm_cli.output import Output
 from swarm_cli.session import Session
-from swarm_client.api.answers import Json
 from swarm_client.api.errors import convert_error
+from swarm_client.api.schema import MaintenanceStatus, RouteList
 from swarm_client.api.waits import explain_wait
 from swarm_client.deploy.rollout.lock import identify_user
 from swarm_client.operations import maintenance
@@ -88,19 +88,19 @@ def _read_page(options: argparse.Namespace) -> str:
         return decode_page(data)
 
 
-def _read_state(session: Session, stack: Stack) -> Json:
+def _read_state(session: Session, stack: Stack) -> MaintenanceStatus:
     state = maintenance.read_maintenance(stack.client, stack.name)
     if not state["Enabled"]:
         check_name(session, stack)
     return state
 
 
-def _await_routers(stack: Stack, timeout: int, output: Output) -> Json:
+def _await_routers(stack: Stack, timeout: int, output: Output) -> RouteList:
     with explain_wait(output.line, "Waiting for the routers."):
         return maintenance.await_routers(stack.client, timeout)
 
 
-def _print_state(stack: Stack, state: Json, listed: Json, output: Output) -> None:
+def _print_state(stack: Stack, state: MaintenanceStatus, listed: RouteList, output: Output) -> None:
     service_ids = {service["ID"] for service in stack.listed()}
     routes = [route for route in listed["Routes"] if route["ServiceID"] in service_ids]
     output.heading(f"Maintenance is {'on' if state['Enabled'] else 'off'} for {stack}")

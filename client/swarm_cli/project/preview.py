@@ -9,8 +9,8 @@ from swarm_cli.output import Output
 from swarm_cli.questions import add_yes, ask_on_terminal
 from swarm_cli.session import Session
 from swarm_client.api import caller
-from swarm_client.api.answers import Json
 from swarm_client.api.errors import ClientError
+from swarm_client.api.schema import PreviewSettings
 from swarm_client.api.waits import explain_wait
 from swarm_client.resources import previews
 from swarm_client.resources.preview_setups import change_setup
@@ -72,7 +72,7 @@ def set_up(session: Session, options: argparse.Namespace, output: Output) -> Non
     output.warn([*change.advice, *change.obstacles])
 
 
-def _describe_settings(project: str, settings: Json) -> dict[str, str]:
+def _describe_settings(project: str, settings: PreviewSettings) -> dict[str, str]:
     days, rest = divmod(settings["Lifetime"], _DAY)
     lifetime = format_duration(settings["Lifetime"] * SECOND) if rest else f"{days}d"
     return {
@@ -113,13 +113,13 @@ def list_previews(session: Session, project_name: str | None, form: str, output:
         output.aside(f"There are no previews. They are set up for {projects}.")
 
 
-def _make_row(preview: Json) -> tuple[str, ...]:
+def _make_row(preview: previews.Preview) -> tuple[str, ...]:
     health = preview.get("Health", "unknown")  # an older agent does not say
     identity = preview["Project"], preview["Branch"], preview["Stack"]
     return *identity, health, _describe_end(preview), " ".join(preview["URLs"])
 
 
-def _describe_end(preview: Json) -> str:
+def _describe_end(preview: previews.Preview) -> str:
     if not preview["IsRemoved"]:
         return format_local_time(preview["ExpiresAt"])
     return "removed" + "".join(f", waits for {host}" for host in preview["WaitsFor"])

@@ -9,8 +9,9 @@ from swarm_cli.arguments import Commands, add_format, add_services, add_verb
 from swarm_cli.output import Output
 from swarm_cli.session import Session
 from swarm_client.api.answers import Json
+from swarm_client.api.parts import image_of, node_state_of, ports_of
+from swarm_client.api.schema import PortConfig, Service, Task, TaskStatus
 from swarm_client.resources.ends import read_causes
-from swarm_client.resources.patch import read
 from swarm_client.resources.publications import list_port_addresses
 
 from .stack import Stack, age
@@ -61,9 +62,9 @@ def _cells(row: Json) -> tuple[str, ...]:
     return row["Name"], image, row["Host"], state, age(row["Since"]), ports, row["Error"]
 
 
-def _rows(stack: Stack, service: Json, tasks: list[Json], causes: dict[str, str], replaced: bool) -> Iterator[Json]:
+def _rows(stack: Stack, service: Service, tasks: list[Task], causes: dict[str, str], replaced: bool) -> Iterator[Json]:
     own = [it for it in tasks if it["ServiceID"] == service["ID"]]
-    slots: dict[str, list[Json]] = {}
+    slots: dict[str, list[Task]] = {}
     for task in sorted(own, key=lambda it: it.get("Slot", 0)):
         slots.setdefault(stack.label(service, task), []).append(task)
     for name, history in slots.items():
@@ -78,46 +79,46 @@ def _rows(stack: Stack, service: Json, tasks: list[Json], causes: dict[str, str]
             if replaced or task is history[-1] or row["State"] in ("running", "stopping"):
                 yield row
     if not own:
-        status = {"State": "no tasks", "Timestamp": service["UpdatedAt"]}
+        status: TaskStatus = {"State": "no tasks", "Timestamp": service["UpdatedAt"]}
         yield _row(
             stack, service, stack.short(service), {"ID": "", "Spec": service["Spec"]["TaskTemplate"], "Status": status}
         )
 
 
-def _row(stack: Stack, service: Json, name: str, task: Json) -> Json:
+def _row(stack: Stack, service: Service, name: str, task: Task) -> Json:
     status, state = task["Status"], task["Status"]["State"]
-    if state == "running" and read(stack.nodes.get(task["NodeID"]), "Status.State") in (None, "down"):
+    if state == "running" and node_state_of(stack.nodes.get(task["NodeID"], {})) in ("", "down"):
         state = "host down"
     elif state == "running" and task["DesiredState"] in ("shutdown", "remove"):
         state = "stopping"
-    ports = [it for it in read(service, "Endpoint.Ports") or [] if it.get("PublishMode") != "host"]
-    ports += read(status, "PortStatus.Ports") or []
+    ports = [it for it in service.get("Endpoint", {}).get("Ports", []) if it.get("PublishMode") != "host"]
+    ports += status.get("PortStatus", {}).get("Ports", [])
     return {
         "ID": task["ID"],
         "Name": name,
         "Service": stack.short(service),
-        "Image": read(task, "Spec.ContainerSpec.Image") or "",
+        "Image": image_of({"TaskTemplate": task["Spec"]}),
         "Host": stack.host(task),
         "State": state,
         "Standby": state == "running" and bool(task.get("Standby")),
         "Since": status.get("Timestamp") or task["CreatedAt"],
         "Ports": [_mapping(port) for port in ports],
         "Bindings": [binding for port in ports for binding in _bindings(service, port)],
-        "ExitCode": read(status, "ContainerStatus.ExitCode") if state in _STATES["exited"] else None,
+        "ExitCode": status.get("ContainerStatus", {}).get("ExitCode") if state in _STATES["exited"] else None,
         "Error": status.get("Err", ""),
         "Cause": "",
     }
 
 
-def _mapping(port: Json) -> str:
+def _mapping(port: PortConfig) -> str:
     return f"{port.get('PublishedPort', '')}->{port['TargetPort']}/{port['Protocol']}"
 
 
-def _bindings(service: Json, port: Json) -> list[str]:
+def _bindings(service: Service, port: PortConfig) -> list[str]:
     """The port after each address to which it is limited, or alone."""
     spec, mapping = service["Spec"], _mapping(port)
     if port.get("PublishMode") == "host":
         return [mapping]
-    declared = {it.get("PublishedPort") for it in read(spec, "EndpointSpec.Ports") or []}
-    as_declared = port if port.get("PublishedPort") in declared else {**port, "PublishedPort": 0}
+    declared = {it.get("PublishedPort") for it in ports_of(spec)}
+    as_declared: PortConfig = port if port.get("PublishedPort") in declared else {**port, "PublishedPort": 0}
     return [f"{address.strip()}:{mapping}" for address in list_port_addresses(spec, as_declared)] or [mapping]

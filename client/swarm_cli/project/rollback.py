@@ -5,12 +5,15 @@ from __future__ import annotations
 import argparse
 from collections.abc import Collection, Iterator
 from functools import partial
+from typing import cast
 
 from swarm_cli.arguments import Commands, add_allow, add_timeout, add_verb, positive
 from swarm_cli.output import Output
 from swarm_cli.session import Session
 from swarm_client.api.answers import Json
 from swarm_client.api.errors import ClientError
+from swarm_client.api.parts import image_of, labels_of, spec_of
+from swarm_client.api.schema import KeptService, ServiceSpec
 from swarm_client.deploy.changes import NO_IMAGE, NOT_APPLIED, DeclareService, Plan
 from swarm_client.deploy.checking import ask_cluster
 from swarm_client.deploy.checks import comebacks, databases, hosts_in_use, uploads
@@ -37,9 +40,8 @@ from swarm_client.project.plan_text import format_addresses, format_plan
 from swarm_client.resources import history, patch
 from swarm_client.resources.image_copies import describe_absence
 from swarm_client.resources.origins import Origin
-from swarm_client.resources.patch import labels_of, read
 from swarm_client.resources.routes import HOST_LABEL
-from swarm_client.resources.service import IMAGE, Services, stays_on_registry
+from swarm_client.resources.service import Services, stays_on_registry
 from swarm_client.resources.stack_variables import list_variables, read_variables
 from swarm_client.rules.findings import Finding
 
@@ -99,7 +101,8 @@ def _roll_back(session: Session, options: argparse.Namespace, output: Output, re
     services = changing.services(not options.no_registry_auth)
     needing_logins = _list_needing_logins(plan)
     for change in needing_logins:
-        services.log_in(patch.Plan(change.spec, change.before, change.after), read(change.current, "Spec"))
+        spec = cast(Json, change.spec)  # `log_in` predates the types, and changes the spec in place
+        services.log_in(patch.Plan(spec, change.before, change.after), change.current and change.current["Spec"])
     pull = None if options.dry_run else partial(pull_to_manager, services, tell=output.line)
     plan.findings += databases.check_databases(services, changing.state, plan, prefix_service, pull)
     about = ", ".join(filter(None, (format_local_time(entry.created_at), entry.user, entry.commit)))
@@ -149,7 +152,7 @@ def _end_failure(
     retreat: Retreat,
     move: Move,
     state: State,
-    kept: dict[str, Json],
+    kept: dict[str, KeptService],
     spared: Collection[str] | None,
     recorder: history.Recorder,
     is_repair: bool,
@@ -177,10 +180,10 @@ def _end_failure(
 def _missing_images(services: Services, plan: Plan) -> Iterator[Finding]:
     """A service that stops first would stay down."""
 
-    def images(spec: Json | None) -> set[str]:
-        return {read(spec, IMAGE), *list_folder_images(spec)}
+    def images(spec: ServiceSpec | None) -> set[str]:
+        return {image_of(spec), *list_folder_images(spec)}
 
-    needed = {image for it in plan.services.values() for image in images(it.spec) - images(read(it.current, "Spec"))}
+    needed = {image for it in plan.services.values() for image in images(it.spec) - images(spec_of(it.current))}
     for image in (it for it in sorted(needed) if not is_available(services.client_for(it), it)):
         remedy = "Log in to its registry, or deploy that commit again."
         absence = describe_absence(services.client_for(image), image)
@@ -190,4 +193,4 @@ def _missing_images(services: Services, plan: Plan) -> Iterator[Finding]:
 def _list_needing_logins(plan: Plan) -> list[DeclareService]:
     """Return the services that are new or change their registry. The others keep credentials that are known to work."""
     changes = plan.services.values()
-    return [it for it in changes if not stays_on_registry(read(it.spec, IMAGE), read(it.current, "Spec"))]
+    return [it for it in changes if not (it.current and stays_on_registry(image_of(it.spec), dict(it.current["Spec"])))]

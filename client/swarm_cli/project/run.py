@@ -15,8 +15,9 @@ from swarm_cli.session import Session
 from swarm_client.api.answers import Json
 from swarm_client.api.client import Client
 from swarm_client.api.errors import ClientError
+from swarm_client.api.objects import list_tasks
 from swarm_client.api.polling import poll
-from swarm_client.resources.patch import read
+from swarm_client.api.schema import Task
 from swarm_client.transport.streams import open_stream
 
 from . import attach
@@ -100,7 +101,7 @@ def _attend(job: _Job, path: str, task_id: str, terminal: bool) -> int:
         witness.confirm()
         task = job.reach("complete")
         witness.confirm()
-    return int(read(task, "Status.ContainerStatus.ExitCode") or 0)
+    return task["Status"].get("ContainerStatus", {}).get("ExitCode", 0)
 
 
 @dataclass
@@ -119,14 +120,15 @@ class _Job:
         self.client.post(f"{RUNS}/{self.id}/start")
         self.reach("starting", "running", "complete")
 
-    def reach(self, *states: str) -> Json:
+    def reach(self, *states: str) -> Task:
         """Wait for one of these states, or for the command's own failure. Raises ClientError for any other end."""
         told = ""
         for waited in poll(self.timeout, POLL):
-            task: Json = next(iter(self.client.get("/tasks", filters={"service": {self.id: True}})), {})
-            state, error = read(task, "Status.State") or "new", read(task, "Status.Err") or ""
+            task = next(iter(list_tasks(self.client, filters={"service": {self.id: True}})), Task())
+            status = task.get("Status", {})
+            state, error = status.get("State") or "new", status.get("Err", "")
             if state in states or (state == "failed" and "non-zero exit" in error):
-                return dict(task)
+                return task
             if state in _ENDED or task.get("DesiredState") in ("shutdown", "remove"):
                 raise ClientError(
                     error or "the cluster has stopped the task, because its host or its volume is leaving"

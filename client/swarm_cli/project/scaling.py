@@ -7,9 +7,11 @@ from dataclasses import replace
 from functools import cached_property
 
 from swarm_cli.session import Session
-from swarm_client.api.answers import Json
 from swarm_client.api.errors import ClientError
+from swarm_client.api.objects import list_nodes
+from swarm_client.api.parts import node_state_of
 from swarm_client.api.polling import poll
+from swarm_client.api.schema import ServiceSpec
 from swarm_client.api.waits import PATIENCE
 from swarm_client.deploy.changes import DeclareService, Plan
 from swarm_client.deploy.checking import ask_cluster
@@ -21,7 +23,6 @@ from swarm_client.deploy.rollout.rolling import POLL
 from swarm_client.deploy.scaling import plan_scale, read_replicas
 from swarm_client.operations.volume_restore import refuse_mix
 from swarm_client.project.plan_text import format_plan
-from swarm_client.resources.patch import read
 
 from .changing import Changing
 from .stack import Stack
@@ -42,7 +43,7 @@ class Scaling:
         return [self.stack.short(service) for service in found] if names else []
 
     @cached_property
-    def deployed(self) -> dict[str, Json]:
+    def deployed(self) -> dict[str, ServiceSpec]:
         """The specs of the last kept deployment."""
         kept = [entry for entry in self.state.history if entry.kept]
         services = as_deployed(self.stack.client, self.state, kept[-1]) if kept else {}
@@ -104,7 +105,7 @@ class Scaling:
             if not ending:
                 return True
             hosts = ", ".join(sorted({self.stack.host(task) or "no host" for task in ending}))
-            down = {it["ID"] for it in self.stack.client.get("/nodes") if read(it, "Status.State") == "down"}
+            down = {it["ID"] for it in list_nodes(self.stack.client) if node_state_of(it) == "down"}
             if all(task.get("NodeID") in down for task in ending):
                 self._output.warn(
                     [f"tasks of {short} may still run on {hosts}, which is down; they stop when the host returns"]

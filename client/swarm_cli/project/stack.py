@@ -9,15 +9,16 @@ from functools import cached_property
 
 from swarm_cli.session import Session
 from swarm_client.api import caller
-from swarm_client.api.answers import Json
 from swarm_client.api.errors import ApiError, ClientError, Kind
+from swarm_client.api.objects import list_nodes, list_services, list_tasks
+from swarm_client.api.parts import hostname_of, node_state_of, replicas_of
+from swarm_client.api.schema import Node, Service, Task
 from swarm_client.deploy.data.anonymous_volumes import list_anonymous_folders
 from swarm_client.deploy.data.writes import WRITES
 from swarm_client.deploy.desired import RUN_STACK
 from swarm_client.project.origin import read_checkout
 from swarm_client.resources import repositories
 from swarm_client.resources.history import read_history
-from swarm_client.resources.patch import read
 from swarm_client.resources.previews import find_preview
 from swarm_client.resources.volumes import read_feature_level
 from swarm_client.rules import levels
@@ -50,21 +51,21 @@ class Stack:
     def __str__(self) -> str:
         return f"stack {self.name} on {self.manager}"
 
-    def short(self, service: Json) -> str:
+    def short(self, service: Service) -> str:
         """A service's name in the file."""
-        return str(service["Spec"]["Name"]).removeprefix(f"{self.name}_")
+        return service["Spec"]["Name"].removeprefix(f"{self.name}_")
 
-    def listed(self, runs: bool = False) -> list[Json]:
+    def listed(self, runs: bool = False) -> list[Service]:
         """The stack's services now, by name. With `runs`, also the jobs of `swarm run`."""
         labels = ["com.docker.stack.namespace", *([RUN_STACK] if runs else [])]
         found = [
             it
             for label in labels
-            for it in self.client.get("/services", filters={"label": {f"{label}={self.name}": True}})
+            for it in list_services(self.client, filters={"label": {f"{label}={self.name}": True}})
         ]
         return sorted(found, key=self.short)
 
-    def services(self, names: Sequence[str] = (), runs: bool = False) -> list[Json]:
+    def services(self, names: Sequence[str] = (), runs: bool = False) -> list[Service]:
         """The named services, or else all. A dot in the file is a dash in the cluster."""
         found = {self.short(it): it for it in self.listed(runs)}
         if not found:
@@ -74,25 +75,25 @@ class Stack:
             raise ClientError(f"{self} has no service {name}; it has {', '.join(found)}")
         return [found[name.replace(".", "-")] for name in dict.fromkeys(names or found)]
 
-    def tasks(self, services: Iterable[Json]) -> list[Json]:
+    def tasks(self, services: Iterable[Service]) -> list[Task]:
         """Their tasks, with the ended ones, oldest first."""
         ids = {it["ID"]: True for it in services}
         return sorted(
-            self.client.get("/tasks", filters={"service": ids}) if ids else [],
+            list_tasks(self.client, filters={"service": ids}) if ids else [],
             key=lambda it: datetime.fromisoformat(it["CreatedAt"]),
         )
 
-    def list_running_tasks(self, service: Json) -> list[Json]:
+    def list_running_tasks(self, service: Service) -> list[Task]:
         """The tasks that have a container and are meant to keep it."""
         alive = [task for task in self.tasks([service]) if task["Status"]["State"] in ("running", "starting")]
         return [task for task in alive if task["DesiredState"] in ("running", "complete")]
 
-    def running_task(self, service: Json, slot: int | None = None, node_id: str | None = None) -> Json:
+    def running_task(self, service: Service, slot: int | None = None, node_id: str | None = None) -> Task:
         """The newest task of the first fitting slot. One that is not healthy yet counts, because that is when people
         look inside."""
         alive = self.list_running_tasks(service)
         tasks = [it for it in alive if slot in (None, it.get("Slot")) and node_id in (None, it.get("NodeID"))]
-        replicas = read(service, "Spec.Mode.Replicated.Replicas")
+        replicas = replicas_of(service["Spec"])
         if not tasks and (stopped := self.stopped([service])):
             raise ClientError(stopped[0])
         if not tasks and slot and replicas and slot > replicas:
@@ -102,13 +103,13 @@ class Stack:
             raise ClientError(f"{name} has no running task; see `swarm ps`, or start a command with `swarm run`")
         return min(reversed(tasks), key=lambda it: (it["Status"]["State"] != "running", it.get("Slot", 0)))
 
-    def stopped(self, services: Iterable[Json]) -> list[str]:
+    def stopped(self, services: Iterable[Service]) -> list[str]:
         """A line about those that have 0 replicas, if there are any."""
-        names = [self.short(it) for it in services if read(it, "Spec.Mode.Replicated.Replicas") == 0]
+        names = [self.short(it) for it in services if replicas_of(it["Spec"]) == 0]
         fact = f"{', '.join(names)} {'are' if names[1:] else 'is'} stopped"
         return [f"{fact}; use `swarm start {' '.join(names)}`"] if names else []
 
-    def anonymous_data(self, services: list[Json]) -> Iterator[Finding]:
+    def anonymous_data(self, services: list[Service]) -> Iterator[Finding]:
         """Says what would go with these services' tasks. `swarm deploy` avoids most anonymous volumes, but
         `docker stack deploy` does not."""
         running = {it["ServiceID"]: it for it in self.tasks(services) if it["Status"]["State"] == "running"}
@@ -119,7 +120,7 @@ class Stack:
             except ApiError as error:
                 is_unknown = error.status >= 500 or error.kind == Kind.NODE_UNAVAILABLE
                 # The cluster replaces the tasks of a host that is down anyway.
-                if is_unknown and read(self.nodes.get(task["NodeID"]), "Status.State") == "ready":
+                if is_unknown and node_state_of(self.nodes.get(task["NodeID"], {})) == "ready":
                     fact = f"cannot tell whether {short} has data outside its named volumes: {error.reason}"
                     yield Finding(WRITES, short, fact)
                 continue
@@ -127,15 +128,16 @@ class Stack:
                 yield Finding(WRITES, short, f"{folder} of {short} is in no named volume, and would be lost")
 
     @cached_property
-    def nodes(self) -> dict[str, Json]:
+    def nodes(self) -> dict[str, Node]:
         """By id."""
-        return {it["ID"]: it for it in self.client.get("/nodes")}
+        return {it["ID"]: it for it in list_nodes(self.client)}
 
-    def host(self, task: Json) -> str:
+    def host(self, task: Task) -> str:
         """The name of a task's host; "" if it has none."""
-        return str(read(self.nodes.get(task.get("NodeID", "")), "Description.Hostname") or task.get("NodeID", "")[:12])
+        node_id = task.get("NodeID", "")
+        return hostname_of(self.nodes.get(node_id, {})) or node_id[:12]
 
-    def label(self, service: Json, task: Json) -> str:
+    def label(self, service: Service, task: Task) -> str:
         """A replica's name, as in web.2. That of a global service has its host."""
         is_global = any(mode.startswith("Global") for mode in service["Spec"]["Mode"])
         return ".".join(

@@ -6,9 +6,9 @@ from swarm_cli.arguments import Commands, add_allow, add_services, add_timeout, 
 from swarm_cli.output import Output
 from swarm_cli.session import Session
 from swarm_client.api.errors import ClientError
+from swarm_client.api.parts import labels_of
 from swarm_client.deploy.desired import RUN_STACK
 from swarm_client.deploy.scaling import list_active_services, read_replicas
-from swarm_client.resources.patch import labels_of
 
 from .scaling import Scaling
 

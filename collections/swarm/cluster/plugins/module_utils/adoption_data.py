@@ -15,10 +15,22 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 from pathlib import PurePosixPath
 
-from ansible_collections.swarm.cluster.plugins.module_utils.adoption import list_constraints, list_tasks
+from ansible_collections.swarm.cluster.plugins.module_utils.adoption import list_tasks
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.answers import Json
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.parts import (
+    constraints_of,
+    container_of,
+    labels_of,
+    replicas_of,
+    volume_options_of,
+)
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.schema import (
+    Driver,
+    Mount,
+    Node,
+    ServiceSpec,
+)
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.constraints import meets_constraints
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.patch import read
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.findings import Finding, Kind, Severity
 
 DATA = Kind("import-data", Severity.CONSENT, "a volume or a folder", "A task could start on empty or older data.")
@@ -32,16 +44,16 @@ _COPY = "Import the service with swarm_adopt_replicas=0, and start it after you 
 class Target:
     """The cluster that imports."""
 
-    nodes: dict[str, Json]  # by hostname
+    nodes: dict[str, Node]  # by hostname
     copies: dict[str, set[str]] = field(default_factory=dict)  # by volume: the hosts that have one of this name
     external: frozenset[str] = frozenset()  # volumes that the hosts define with a driver or options
     owners: dict[str, str] = field(default_factory=dict)  # by managed volume: its host
-    services: dict[str, Json] = field(default_factory=dict)  # specs by name
+    services: dict[str, ServiceSpec] = field(default_factory=dict)  # specs by name
     folders: dict[str, str] = field(default_factory=dict)  # of the external volumes that only bind a host's folder
 
-    def find_hosts(self, spec: Json) -> set[str]:
+    def find_hosts(self, spec: ServiceSpec) -> set[str]:
         """Return the hosts that meet a service's constraints."""
-        return {name for name, node in self.nodes.items() if meets_constraints(node, list_constraints(spec))}
+        return {name for name, node in self.nodes.items() if meets_constraints(node, constraints_of(spec))}
 
 
 @dataclass(frozen=True)
@@ -67,19 +79,23 @@ class DataPlan:
     findings: list[Finding] = field(default_factory=list)
 
 
-def list_uses(export: Json, spec: Json) -> Iterator[Use]:
+def list_own_tasks(export: Json, spec: ServiceSpec) -> list[Json]:
+    return list_tasks(export, {"Name": spec["Name"]})
+
+
+def list_uses(export: Json, spec: ServiceSpec) -> Iterator[Use]:
     """Yield the data that each slot of a service has on its host."""
-    if (spec.get("Labels") or {}).get("swarm.volumes") == "local":
+    if labels_of(spec).get("swarm.volumes") == "local":
         return
-    mode = spec.get("Mode") or {}
-    at_once = read(mode, "Replicated.Replicas") or read(mode, "ReplicatedJob.MaxConcurrent") or 1
+    job = (spec.get("Mode") or {}).get("ReplicatedJob") or {}
+    at_once = replicas_of(spec) or job.get("MaxConcurrent") or 1
     written = [it["Source"] for other in export.get("services") or [] for it in _list_mounts(other) if _holds_data(it)]
     for mount in (it for it in _list_mounts(spec) if _holds_data(it) or _reads_data(it, written)):
         source = mount["Source"]
         has_one_writer = at_once == 1 or ".Task.Slot" in source or bool(mount.get("ReadOnly"))
         is_per_node = _is_global(spec) or ".Node." in source
         can_be_managed = mount.get("Type") == "volume" and has_one_writer and not is_per_node
-        for task in list_tasks(export, spec) or [{"Slot": 1, "Hostname": ""}]:
+        for task in list_own_tasks(export, spec) or [{"Slot": 1, "Hostname": ""}]:
             yield Use(spec["Name"], _expand(source, spec, task), task["Hostname"], can_be_managed)
 
 
@@ -93,44 +109,48 @@ def locate_use(use: Use, export: Json, target: Target) -> Use:
     return use
 
 
-def find_bound_folder(options: Json | None) -> str:
+def find_bound_folder(options: dict[str, str] | None) -> str:
     """Return the host's folder that a volume's driver options bind, or ""."""
     flags = (options or {}).get("o", "").split(",")
-    return str(options.get("device", "")) if options and {"bind", "rbind"}.intersection(flags) else ""
+    return options.get("device", "") if options and {"bind", "rbind"}.intersection(flags) else ""
 
 
-def _list_mounts(spec: Json) -> Iterator[Json]:
-    for mount in read(spec, "TaskTemplate.ContainerSpec.Mounts") or []:
-        folder = find_bound_folder(read(mount, "VolumeOptions.DriverConfig.Options"))
+def _list_mounts(spec: ServiceSpec) -> Iterator[Mount]:
+    for mount in container_of(spec).get("Mounts") or []:
+        folder = find_bound_folder(_driver_of(mount).get("Options"))
         yield {**mount, "Type": "bind", "Source": folder} if folder else mount
 
 
-def _reads_data(mount: Json, written: list[str]) -> bool:
+def _driver_of(mount: Mount) -> Driver:
+    return volume_options_of(mount).get("DriverConfig") or {}
+
+
+def _reads_data(mount: Mount, written: list[str]) -> bool:
     """Return whether a bind mount shows a folder that a service writes to, or a part of it."""
     path = PurePosixPath(mount.get("Source") or ".")
     return path.is_absolute() and any(path.is_relative_to(it) for it in written if it != "/")
 
 
-def _is_global(spec: Json) -> bool:
+def _is_global(spec: ServiceSpec) -> bool:
     return any(mode.startswith("Global") for mode in spec.get("Mode") or ())
 
 
-def _holds_data(mount: Json) -> bool:
+def _holds_data(mount: Mount) -> bool:
     if not mount.get("Source"):
         return False
     if mount.get("Type") == "volume":
-        driver = read(mount, "VolumeOptions.DriverConfig") or {}
+        driver = _driver_of(mount)
         return driver.get("Name") in (None, "", "local") and not driver.get("Options")
     return mount.get("Type", "bind") == "bind" and not mount.get("ReadOnly") and not _SYSTEM_PATH.match(mount["Source"])
 
 
-def _expand(source: str, spec: Json, task: Json) -> str:
+def _expand(source: str, spec: ServiceSpec, task: Json) -> str:
     """Fill in the templates whose values are the same in both clusters."""
     values = {".Service.Name": spec["Name"], ".Task.Slot": task["Slot"], ".Node.Hostname": task["Hostname"]}
     return re.sub(r"\{\{\s*(\S+?)\s*\}\}", lambda found: str(values.get(found[1]) or found[0]), source)
 
 
-def plan_data(export: Json, spec: Json, all_uses: list[Use], target: Target) -> DataPlan:
+def plan_data(export: Json, spec: ServiceSpec, all_uses: list[Use], target: Target) -> DataPlan:
     """Plan for the data of one service. `all_uses` also has those of the other services."""
     plan = DataPlan(findings=list(_check_anonymous(export, spec)))
     own = [use for use in all_uses if use.service == spec["Name"] and use.source not in target.external]
@@ -184,8 +204,8 @@ def _check_copy(export: Json, use: Use, all_uses: list[Use], target: Target) -> 
     return None
 
 
-def _check_anonymous(export: Json, spec: Json) -> Iterator[Finding]:
-    for task in list_tasks(export, spec):
+def _check_anonymous(export: Json, spec: ServiceSpec) -> Iterator[Finding]:
+    for task in list_own_tasks(export, spec):
         for folder, volume in task.get("Anonymous", {}).items():
             fact = (
                 f"service {spec['Name']} gets an empty {folder}: its files are in the anonymous volume {volume} "

@@ -19,6 +19,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.adoption_data import
 from ansible_collections.swarm.cluster.plugins.module_utils.adoption_plan import check_secrets, plan_import
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.answers import Json
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import Client
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.schema import Node
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.patch import read
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.findings import Finding, Kind, Severity
 
@@ -105,11 +106,13 @@ def rehearse_import(content: Json, surveys: list[Json]) -> list[Finding]:
             fact = f"network {network['Name']} has the driver {network['Driver']}, but only overlays can be imported"
             findings.append(Finding(NETWORK, network["Name"], fact))
     volumes = {survey["node_id"]: survey["volumes"] for survey in surveys}
-    nodes, external = {}, set()
+    nodes: dict[str, Node] = {}
+    external = set()
     copies: dict[str, set[str]] = {}
     for node in export["nodes"]:
         name = node["Hostname"]
-        nodes[name] = {**node["Traits"], "ID": node["ID"]}
+        traits: Node = node["Traits"]
+        nodes[name] = {**traits, "ID": node["ID"]}
         if node["ID"] not in volumes and any(task["Hostname"] == name for task in export["tasks"]):
             findings.append(
                 Finding(HOST, name, f"node {name} has tasks, but was not read", "Add it to swarm_adopt_hosts.")

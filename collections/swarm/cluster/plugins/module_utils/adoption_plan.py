@@ -12,16 +12,28 @@ import copy
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, replace
 
-from ansible_collections.swarm.cluster.plugins.module_utils.adoption import PIN, list_constraints, list_tasks
+from ansible_collections.swarm.cluster.plugins.module_utils.adoption import PIN
 from ansible_collections.swarm.cluster.plugins.module_utils.adoption_data import (
     Target,
     Use,
+    list_own_tasks,
     list_uses,
     locate_use,
     plan_data,
 )
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.answers import Json
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.patch import read
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.parts import (
+    constraints_of,
+    labels_of,
+    placement_of,
+    replicas_of,
+    restart_policy_of,
+)
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.schema import (
+    Node,
+    ServiceMode,
+    ServiceSpec,
+)
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.constraints import parse_constraints
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.findings import Finding, Kind, Severity
 
@@ -39,8 +51,8 @@ _MAP = "Name the node's successor in swarm_adopt_nodes."
 
 @dataclass(frozen=True)
 class ServicePlan:
-    declared: Json  # the exported spec, with the names and ids of this cluster's nodes
-    spec: Json  # the spec to create
+    declared: ServiceSpec  # the exported spec, with the names and ids of this cluster's nodes
+    spec: ServiceSpec  # the spec to create
     adoptions: dict[str, str]
     findings: list[Finding]
 
@@ -62,7 +74,7 @@ def plan_import(export: Json, target: Target, successors: Mapping[str, str], rep
         hostname = successors.get(old["Hostname"], old["Hostname"])
         node = target.nodes.get(hostname)
         if node is not None:
-            present = node["Spec"].get("Labels") or {}
+            present = labels_of(node)
             if added := {key: value for key, value in old["Labels"].items() if key not in present}:
                 labels.setdefault(hostname, {}).update(added)
             node["Spec"]["Labels"] = {**present, **added}
@@ -78,21 +90,21 @@ def plan_import(export: Json, target: Target, successors: Mapping[str, str], rep
     return Plan(labels, findings, services)
 
 
-def _check_node(old: Json, node: Json | None, target: Target) -> Iterator[Finding]:
+def _check_node(old: Json, node: Node | None, target: Target) -> Iterator[Finding]:
     name, wanted = old["Hostname"], old["Labels"]
     candidates = [node] if node else target.nodes.values()
-    if wanted and not any(wanted.items() <= (it["Spec"].get("Labels") or {}).items() for it in candidates):
+    if wanted and not any(wanted.items() <= labels_of(it).items() for it in candidates):
         shown = ", ".join(f"{key}={value}" for key, value in wanted.items())
         problem = "its successor has other values" if node else "no node of this cluster has its name or these labels"
         yield Finding(LABELS, name, f"node {name} had the labels {shown}, but {problem}", _MAP)
-    if node and old["Availability"] == "drain" and read(node, "Spec.Availability") != "drain":
+    if node and old["Availability"] == "drain" and node["Spec"].get("Availability") != "drain":
         remedy = "To keep it drained, set swarm_cluster_node_availability for the host."
         yield Finding(ADAPTED, name, f"node {name} was drained, but its successor accepts tasks", remedy)
 
 
-def _rename_nodes(spec: Json, renamed: Mapping[tuple[str, str], str]) -> Json:
+def _rename_nodes(spec: ServiceSpec, renamed: Mapping[tuple[str, str], str]) -> ServiceSpec:
     spec = copy.deepcopy(spec)
-    constraints = list_constraints(spec)
+    constraints = constraints_of(spec)
     for index, rule in enumerate(parse_constraints(constraints)):
         value = renamed.get((rule.key.lower(), rule.value.lower()), rule.value)
         if value != rule.value:
@@ -100,7 +112,9 @@ def _rename_nodes(spec: Json, renamed: Mapping[tuple[str, str], str]) -> Json:
     return spec
 
 
-def _plan_service(export: Json, declared: Json, uses: list[Use], target: Target, replicas: int | None) -> ServicePlan:
+def _plan_service(
+    export: Json, declared: ServiceSpec, uses: list[Use], target: Target, replicas: int | None
+) -> ServicePlan:
     name, spec = declared["Name"], copy.deepcopy(declared)
     data = plan_data(export, spec, uses, target)
     findings = list(data.findings)
@@ -118,55 +132,57 @@ def _plan_service(export: Json, declared: Json, uses: list[Use], target: Target,
         command = _hold(spec)
         fact = f"service {name} is created without tasks, because {reason}"
         findings.append(Finding(ADAPTED, name, fact, f"To start it, run: swarm docker service {command}"))
-    elif replicas is not None and read(spec, "Mode.Replicated") is not None:
+    elif replicas is not None and (spec.get("Mode") or {}).get("Replicated") is not None:
         spec["Mode"]["Replicated"]["Replicas"] = replicas
-    if reason or read(spec, "Mode.Replicated.Replicas") == 0:
+    if reason or replicas_of(spec) == 0:
         # An adoption also chooses the data for later tasks, so it still needs its consent.
         findings = [it if it.subject in data.adoptions else it.to_warning() for it in findings]
-    if _is_job(spec) and any(task["State"] == "running" for task in list_tasks(export, spec)):
+    if _is_job(spec) and any(task["State"] == "running" for task in list_own_tasks(export, spec)):
         fact = f"job {name} was running at the export, and the import does not continue it"
         findings.append(Finding(UNFINISHED, name, fact, "Wait for its end, and export again."))
     if not is_placeable:
-        fact = f"no node meets the constraints of service {name}: {', '.join(list_constraints(declared))}"
+        fact = f"no node meets the constraints of service {name}: {', '.join(constraints_of(declared))}"
         findings.append(Finding(PLACEMENT, name, fact, _MAP))
     return ServicePlan(declared, spec, data.adoptions, findings)
 
 
-def _is_job(spec: Json) -> bool:
+def _is_job(spec: ServiceSpec) -> bool:
     return any(mode.endswith("Job") for mode in spec.get("Mode") or ())
 
 
-def _list_endings(export: Json, spec: Json) -> list[bool]:
+def _list_endings(export: Json, spec: ServiceSpec) -> list[bool]:
     """Return for each slot whether its task has ended for good."""
-    condition = read(spec, "TaskTemplate.RestartPolicy.Condition")
+    condition = restart_policy_of(spec).get("Condition", "")
     final = {"none": ("complete", "failed"), "on-failure": ("complete",)}.get(condition, ())
-    return [task["State"] in final for task in list_tasks(export, spec)]
+    return [task["State"] in final for task in list_own_tasks(export, spec)]
 
 
-def _explain_hold(spec: Json, ended: list[bool], replicas: int | None) -> str:
+def _explain_hold(spec: ServiceSpec, ended: list[bool], replicas: int | None) -> str:
     """Return why the service must not start, or ""."""
     if replicas == 0:
         return "you asked for 0 replicas"
     if _is_job(spec):
-        return "" if "swarm.job.cron" in (spec.get("Labels") or {}) else "an import does not run a job again"
+        return "" if "swarm.job.cron" in labels_of(spec) else "an import does not run a job again"
     return "its tasks have ended" if ended and all(ended) else ""
 
 
-def _hold(spec: Json) -> str:
+def _hold(spec: ServiceSpec) -> str:
     """Change the spec so that it gets no tasks. Returns the arguments of `docker service` that undo this."""
-    mode = spec["Mode"] = spec.get("Mode") or {"Replicated": {}}
-    for kind, count in (("Replicated", "Replicas"), ("ReplicatedJob", "TotalCompletions")):
-        if kind in mode:
-            before = mode[kind].get(count) or 1
-            mode[kind][count] = 0
-            return f"scale {spec['Name']}={before}"
-    _constrain(spec, HOLD)
-    return f"update --constraint-rm {HOLD} {spec['Name']}"
+    mode = spec["Mode"] = spec.get("Mode") or ServiceMode(Replicated={})
+    if "Replicated" in mode:
+        before = mode["Replicated"].get("Replicas")
+        mode["Replicated"]["Replicas"] = 0
+    elif "ReplicatedJob" in mode:
+        before = mode["ReplicatedJob"].get("TotalCompletions")
+        mode["ReplicatedJob"]["TotalCompletions"] = 0
+    else:
+        _constrain(spec, HOLD)
+        return f"update --constraint-rm {HOLD} {spec['Name']}"
+    return f"scale {spec['Name']}={before or 1}"
 
 
-def _constrain(spec: Json, constraint: str) -> None:
-    task = spec["TaskTemplate"]
-    task["Placement"] = {**(task.get("Placement") or {}), "Constraints": [*list_constraints(spec), constraint]}
+def _constrain(spec: ServiceSpec, constraint: str) -> None:
+    spec["TaskTemplate"]["Placement"] = {**placement_of(spec), "Constraints": [*constraints_of(spec), constraint]}
 
 
 def check_secrets(export: Json, known: Collection[str]) -> Iterator[Finding]:

@@ -21,9 +21,14 @@ from collections.abc import Collection, Iterable
 from dataclasses import astuple, dataclass, replace
 
 from ansible_collections.swarm.cluster.plugins.module_utils import hostfacts
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.answers import Json
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import Client
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.schema import (
+    Node,
+    NodeDescription,
+    Platform,
+    Service,
+)
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.publications import (
     Publication,
     list_ingress_ports,
@@ -47,7 +52,7 @@ class Clash:
         return f"{self.port.number}/{self.port.protocol}".removesuffix("/tcp")
 
 
-def encode_ports(services: Iterable[Json], role: str) -> str:
+def encode_ports(services: Iterable[Service], role: str) -> str:
     """Return the services' ports as one word, or "". Ansible would mask each part of a structure beside a token."""
     ports = [(service["Spec"]["Name"], astuple(it)) for service in services for it in list_ingress_ports(service)]
     return base64.b64encode(json.dumps([role, ports]).encode()).decode() if ports else ""
@@ -80,7 +85,7 @@ def check_host(published_ports: str, address: str, allowed: Collection[str], *, 
 
 
 def find_clashes(
-    published: Iterable[tuple[str, Publication]], node: Json, listeners: Collection[Port], login: Port | None
+    published: Iterable[tuple[str, Publication]], node: Node, listeners: Collection[Port], login: Port | None
 ) -> list[Clash]:
     """Return the listeners whose traffic the services would get. Each listener has one address."""
     found = []
@@ -103,10 +108,10 @@ def describe_clash(clash: Clash, holder: str) -> str:
     )
 
 
-def _describe_node(role: str, address: str) -> Json:
+def _describe_node(role: str, address: str) -> Node:
     """Return the node that this host would be. It gets its labels only after it has joined."""
-    system = {"OS": "linux", "Architecture": platform.machine()}
-    description = {"Hostname": socket.gethostname(), "Platform": system}
+    system: Platform = {"OS": "linux", "Architecture": platform.machine()}
+    description: NodeDescription = {"Hostname": socket.gethostname(), "Platform": system}
     return {"Spec": {"Role": role}, "Description": description, "Status": {"Addr": address}}
 
 

@@ -14,12 +14,14 @@ from ansible_collections.swarm.cluster.plugins.module_utils import autolock
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.answers import Json
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import Client
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError, Unreachable
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.objects import list_nodes
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.polling import poll
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.schema import QuorumReport
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.cluster import (
     node_summary,
     read_membership,
-    update_spec,
 )
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.typed_cluster import update_node
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.remedies import Action, advise_verb
 
 PATH = "/swarm-agent/v1/quorum"
@@ -67,7 +69,7 @@ class Quorum:
 
     def restore(self, lost: Sequence[str]) -> list[str]:
         """Give this manager a quorum, and wait for the other nodes. Returns those of `lost` that have not reported."""
-        report = self._client.get(PATH)
+        report: QuorumReport = self._client.get(PATH)
         if not report["HasLeader"] or report.get("Forcing"):
             self.actions.append("made this manager the only one")
             if self._check:
@@ -88,7 +90,8 @@ class Quorum:
 
     def finish(self) -> None:
         """Make the surviving managers managers again, and end the recovery."""
-        recovery = self._client.get(PATH).get("Recovery")
+        report: QuorumReport = self._client.get(PATH)
+        recovery = report.get("Recovery")
         if not recovery or recovery["Finished"]:
             return
         wanted = [node for node in self._nodes() if node["id"] in recovery["Managers"]]
@@ -98,7 +101,7 @@ class Quorum:
         if self._check:
             return
         for node_id in ready:
-            update_spec(self._client, f"/nodes/{node_id}", lambda spec: {**spec, "Role": "manager"})
+            update_node(self._client, node_id, lambda spec: {**spec, "Role": "manager"})
         for node in self._await(lambda it: it["id"] not in ready or it["reachability"] == "reachable"):
             if node["id"] in recovery["Managers"] and node["reachability"] != "reachable":
                 self.warnings.append(
@@ -111,7 +114,7 @@ class Quorum:
         self._client.delete(PATH)
 
     def _nodes(self) -> list[Json]:
-        return [node_summary(node) for node in self._client.get("/nodes")]
+        return [node_summary(node) for node in list_nodes(self._client)]
 
     def _await(self, is_settled: Callable[[Json], bool]) -> list[Json]:
         """The nodes, once all are settled or the time is up."""

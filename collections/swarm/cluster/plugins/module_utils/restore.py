@@ -22,6 +22,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.err
     ClientError,
     Unreachable,
 )
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.objects import inspect_node, list_nodes
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.reading import Access
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations import restore_plan
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations.restore_plan import (
@@ -73,7 +74,7 @@ class Restore:
 
     def checked(self) -> Json:
         """Refuse hosts that are in a cluster, unless an unfinished restore has formed it."""
-        node_ids = [node["ID"] for node in self._client.get("/nodes")] if self._progress() else []
+        node_ids = [node["ID"] for node in list_nodes(self._client)] if self._progress() else []
         if names := restore_plan.find_foreign_hosts(self._hosts, node_ids):
             raise ClientError(
                 f"these servers are in a cluster, so nothing was changed: {', '.join(names)}\n"
@@ -177,12 +178,12 @@ class Restore:
 
     def _is_ready(self) -> tuple[bool, str]:
         node_id = read_membership(self._client)["NodeID"]
-        state = node_summary(self._client.get(f"/nodes/{node_id}"))["state"]
+        state = node_summary(inspect_node(self._client, node_id))["state"]
         return state == "ready", f"its node is {state}"
 
     def _lost(self, plan: Json) -> dict[str, str]:
         """The successors of the old nodes that are left, or that volumes name. A worker may have survived."""
-        states = {node["ID"]: node_summary(node)["state"] for node in self._client.get("/nodes")}
+        states = {node["ID"]: node_summary(node)["state"] for node in list_nodes(self._client)}
         owners = {volume["NodeID"] for volume in volumes.list_managed_volumes(self._client)}
         lost = {node_id for node_id, state in states.items() if state != "ready"} | (owners - states.keys())
         old = {*plan["successors"], *(volume["node_id"] for volume in plan["volumes"])}

@@ -15,7 +15,11 @@ import ssl
 from collections.abc import Collection
 from concurrent.futures import ThreadPoolExecutor
 
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.answers import Json
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.schema import (
+    SavedContents,
+    SavedHost,
+    SavedName,
+)
 
 HTTPS = 443
 _TIMEOUT = 8.0  # seconds
@@ -33,7 +37,7 @@ def _served(context: ssl.SSLContext, address: str, port: int, name: str | None) 
     return b""
 
 
-def _manager(host: Json, root: str) -> str:
+def _manager(host: SavedHost, root: str) -> str:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
     context.load_verify_locations(cadata=root)
@@ -42,14 +46,14 @@ def _manager(host: Json, root: str) -> str:
     return f"its manager {host['Hostname']} answers at {host['Manager']}" if answers else ""
 
 
-def _site(name: Json, address: str, port: int) -> str:
+def _site(name: SavedName, address: str, port: int) -> str:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     is_same = _served(context, address, port, name["Name"]) == ssl.PEM_cert_to_DER_cert(name["Certificate"].strip())
     return f"{address} serves {name['Name']} with the certificate of the backup" if is_same else ""
 
 
-def signs_of_life(contents: Json, own: Collection[str], is_begun: bool, port: int = HTTPS) -> list[str]:
+def signs_of_life(contents: SavedContents, own: Collection[str], is_begun: bool, port: int = HTTPS) -> list[str]:
     """`own` are the new hosts' addresses. Once a restore has begun, a name in DNS may lead to them in other ways."""
     others = [host for host in contents["Hosts"] if host["Address"] not in own]
     names = [it for it in contents["Names"] if it["Certificate"] and "*" not in it["Name"]][:_MOST_NAMES]

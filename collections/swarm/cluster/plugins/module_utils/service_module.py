@@ -5,15 +5,24 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Any, cast
 
 from ansible_collections.swarm.cluster.plugins.module_utils.declare import Declaration
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api import schema
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.answers import Json
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.parts import (
+    container_of,
+    image_of,
+    spec_of,
+    template_of,
+    update_state_of,
+)
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.schema import ListedRun, ServiceSpec
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources import jobs
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.fields import argument_spec
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.patch import differences, read, write
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.patch import differences, read
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.predictions import (
     REFUSED_NOW,
     predict_refusals,
@@ -23,7 +32,6 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resourc
     LoginOptions,
 )
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.service import (
-    IMAGE,
     RESOLVE,
     Services,
     force,
@@ -57,7 +65,7 @@ class Service(Declaration):
         self.name = module.params["name"]
         self.services = Services(self.client, self.check, LoginOptions.from_params(self.params), self.warnings)
         self.verdict: Any = None
-        self.job_run: Json | None = None
+        self.job_run: ListedRun | None = None
         self._is_rolling_back = False  # to the declared spec
 
     def work(self) -> None:
@@ -70,7 +78,7 @@ class Service(Declaration):
     def present(self) -> None:
         """Create the service or change what differs, then wait."""
         self.retry(self._declare)
-        if self.params["force_update"] or not jobs.is_scheduled(self.services.find(self.name) or {}):
+        if self.params["force_update"] or not jobs.is_scheduled(self._find() or {}):
             self._wait()
 
     def scaled(self) -> None:
@@ -104,7 +112,7 @@ class Service(Declaration):
         service = self._existing()
         if service is None:
             return
-        state = read(service, "UpdateStatus.State") or ""
+        state = update_state_of(service)
         # A second rollback would undo the first one.
         if state.startswith("rollback"):
             if self.params["wait"] and not self.check:
@@ -143,8 +151,12 @@ class Service(Declaration):
             found.update(running=self.verdict.running, desired=self.verdict.desired)
         return found
 
-    def _existing(self) -> Json | None:
-        service: Json | None = self.services.find(self.name)
+    def _find(self) -> schema.Service | None:
+        service: schema.Service | None = self.services.find(self.name)
+        return service
+
+    def _existing(self) -> schema.Service | None:
+        service = self._find()
         if service is None and not self.check:
             raise ClientError(f"there is no service {self.name}; state: present creates it")
         if service is None:
@@ -158,35 +170,36 @@ class Service(Declaration):
             return
         self._declare({**dict.fromkeys(self.params), **params, "exact": False}, forced, service)
 
-    def _declare(self, params: Json | None = None, forced: bool = False, service: Json | None = None) -> None:
+    def _declare(self, params: Json | None = None, forced: bool = False, service: schema.Service | None = None) -> None:
         """One attempt: read, plan, apply."""
-        service = service or self.services.find(self.name)
+        service = service or self._find()
         params = self.params if params is None else params
-        current = service["Spec"] if service else None
+        current = dict(service["Spec"]) if service else None  # `Services` predates the types
         change = self.services.plan_declared(self.name, params, current, params["exact"])
         platforms = read(params, "placement.platforms")
         self.services.pin(change, current, params["image"], params.get("resolve_image"), platforms)
         self.services.log_in(change, current)
+        wanted = cast(ServiceSpec, change.wanted)
         if service and (forced or params.get("force_update")):
             force(change)
             if params.get("resolve_image") == "never" and "@" not in (params["image"] or "@"):
                 # The agent may have pinned a build. Without that digest, the new tasks get the tag's current one.
-                write(change.wanted, IMAGE, read(change.wanted, IMAGE).partition("@")[0])
-        state = read(service or {}, "UpdateStatus.State") or ""
+                container_of(wanted)["Image"] = image_of(wanted).partition("@")[0]
+        state = update_state_of(service)
         if service is None:
             self.note(f"created {self.name}", change.before, change.after)
         elif change.changed:
             self.note(f"changed {', '.join(sorted(change.after))} of {self.name}", change.before, change.after)
         elif state in PAUSED:
             self.note(f"resumed the paused update of {self.name}", {"update": state}, {"update": "updating"})
-        elif params["state"] == "present" and self.services.is_failed_job(service):
+        elif params["state"] == "present" and self.services.is_failed_job(dict(service)):
             force(change)
             self.note(f"repeated the failed job {self.name}", change.before, change.after)
-        if state in PAUSED and change.wanted["TaskTemplate"] == read(current, "TaskTemplate"):
+        if state in PAUSED and wanted["TaskTemplate"] == template_of(spec_of(service)):
             force(change)  # the failed slot must go first again, or each attempt would cost another working task
         self._is_rolling_back = state == "rollback_started" and not self.actions
         if self.actions and self.check:
-            self.warnings += predict_refusals(self.client, {"Service": change.wanted})
+            self.warnings += predict_refusals(self.client, {"Service": wanted})
         elif self.actions:
             self.services.send(service, change.wanted)
 

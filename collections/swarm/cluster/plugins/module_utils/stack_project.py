@@ -15,6 +15,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.ans
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.cli_version import pin_api_version
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import Client
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError, Kind
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.parts import update_state_of
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.patient_client import PatientClient
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy import changes
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.checks.variables import hide_diff_values
@@ -54,7 +55,6 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resourc
     shown_stored,
 )
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.origins import Origin
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.patch import read
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.registry_logins import LoginOptions
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.stack_variables import (
     VariablesChanged,
@@ -103,7 +103,7 @@ def action_of(change: changes.Change) -> tuple[str, Json, Json]:
     if change.current is None:
         return f"created {subject}", {}, {subject: change.after}
     if change.repeat and not change.after:
-        return f"{_REPEATS[change.repeat]} of {subject}", {subject: read(change.current, "UpdateStatus.State")}, {}
+        return f"{_REPEATS[change.repeat]} of {subject}", {subject: update_state_of(change.current) or None}, {}
     return f"changed {', '.join(sorted(change.after))} of {subject}", {subject: change.before}, {subject: change.after}
 
 
@@ -126,11 +126,13 @@ class Recall(Declaration):
         read_only = (self.params["desired"] or {}).get("read_only", [])
         return {"deployed_folders": recall_folders(self.client, stack, read_only, self.check)}
 
-    def _read_setup(self, project: str) -> Json:
+    def _read_setup(self, project: str) -> previews.Setup:
         """Return the set-up of a project's previews. In check mode, an earlier task may not have stored it."""
         if self.check and not (self.ask("/swarm") and previews.find_setup(self.client, project)):
             settings = previews.build_settings(previews.DEFAULTS | {"domain": "preview.invalid"})
-            return {"Project": project, "Settings": settings, "Previews": []}
+            return previews.Setup(
+                Project=project, Settings=settings, Previews=[], Keys=[], Warnings=[], OriginalHosts={}, SeedQueues=[]
+            )
         return previews.require_setup(self.client, project)
 
 

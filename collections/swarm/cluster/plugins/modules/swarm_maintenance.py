@@ -80,9 +80,9 @@ actions:
 import re
 
 from ansible_collections.swarm.cluster.plugins.module_utils.declare import Declaration, run_and_exit
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.answers import Json
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.schema import MaintenanceStatus
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.rollout.lock import identify_user
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations import maintenance
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.stack import NAMESPACE
@@ -112,7 +112,7 @@ class StackMaintenance(Declaration):
             listed = maintenance.await_routers(self.client, self.params["wait_timeout"])
             self.warnings += maintenance.list_router_warnings(listed["Routers"])
 
-    def _turn_on(self, stack: str, before: Json, *, is_deployed: bool) -> None:
+    def _turn_on(self, stack: str, before: MaintenanceStatus, *, is_deployed: bool) -> None:
         settings = maintenance.build_settings(self.params["allow"] or [], self.params["retry_after"], self._read_page())
         if is_deployed or not self.check:  # in check mode, an earlier task may not have created the stack
             self.wait_for_level()

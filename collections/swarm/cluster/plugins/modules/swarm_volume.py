@@ -213,6 +213,8 @@ from ansible_collections.swarm.cluster.plugins.module_utils.declare import Decla
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.answers import Json, parse_answer
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.objects import list_nodes
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.schema import VolumeInfo
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations import (
     backup_reads,
     volume_proof,
@@ -250,7 +252,7 @@ class ManagedVolume(Declaration):
         if line.startswith("Warning: "):
             self.warnings.append(line.removeprefix("Warning: "))
 
-    def find(self) -> Json | None:
+    def find(self) -> VolumeInfo | None:
         """The volume with exactly this name. In check mode, the cluster may not exist yet."""
         listed = volumes.list_managed_volumes(self.client) if self.ask("/swarm") else []
         return next((volume for volume in listed if volume["Name"] == self.name), None)
@@ -298,7 +300,7 @@ class ManagedVolume(Declaration):
             if not self.recovery.get("missing_images"):
                 self._await_tasks(settled)
 
-    def _recover(self, volume: Json) -> None:
+    def _recover(self, volume: VolumeInfo) -> None:
         volume_recovery.await_earlier_restore(self.jobs, self.name)
         if self._existing()["State"] not in volume_recovery.LOST:
             return
@@ -411,12 +413,12 @@ class ManagedVolume(Declaration):
 
     def _node(self) -> Json | None:
         name = self.params["node"]
-        node = find_node(self.ask("/nodes", []), name) if name else None
+        node = find_node(list_nodes(self), name) if name else None
         if name and node is None and not self.check:
             raise ClientError(f"no node has the hostname or id {name}")
         return node_summary(node) if node else None
 
-    def _existing(self) -> Json:
+    def _existing(self) -> VolumeInfo:
         volume = self.find()
         if volume is None:
             raise ClientError(
@@ -425,7 +427,7 @@ class ManagedVolume(Declaration):
             )
         return volume
 
-    def _settled(self) -> Json:
+    def _settled(self) -> VolumeInfo:
         def ask() -> tuple[bool, str]:
             volume = self._existing()
             is_stuck = volume.get("Problem") and not volume.get("Move")
@@ -434,7 +436,7 @@ class ManagedVolume(Declaration):
         self.wait_until(ask, f"volume {self.name} is not ready")
         return self._existing()
 
-    def _move(self, volume: Json, node: Json | None) -> None:
+    def _move(self, volume: VolumeInfo, node: Json | None) -> None:
         if node is None or (volume.get("Move") or {}).get("Target") == node["hostname"]:
             return
         if volume["State"] in PASSING and not self.check:
@@ -450,7 +452,7 @@ class ManagedVolume(Declaration):
         if not self.check:
             volume_changes.start_move(self.client, self.name, node["id"])
 
-    def _check_place(self, volume: Json, node: Json | None) -> None:
+    def _check_place(self, volume: VolumeInfo, node: Json | None) -> None:
         if volume["State"] != "ready":
             raise ClientError(volumes.describe_volume_state(volume))
         if node and volume["NodeID"] != node["id"]:
@@ -458,7 +460,7 @@ class ManagedVolume(Declaration):
             raise ClientError(f"volume {self.name} is on {volume['Hostname']}, not on {node['hostname']}: {reason}")
         self.warnings += [f"volume {self.name}: {volume['Problem']}"] if volume.get("Problem") else []
 
-    def _await_tasks(self, volume: Json) -> None:
+    def _await_tasks(self, volume: VolumeInfo) -> None:
         group = volume_changes.await_group(self.client, parse_answer(volume_changes.Volume, volume), self.wait_timeout)
         done = f"volume {self.name} is on {volume['Hostname']}"
         self.warnings += volume_changes.require_tasks(self.client, [it.name for it in group], done, self.wait_timeout)

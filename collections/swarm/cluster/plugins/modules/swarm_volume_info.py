@@ -88,6 +88,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.info_module import r
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.answers import Json
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC, Client
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.objects import list_nodes
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources import volumes
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.cluster import find_node
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_module import SwarmModule
@@ -95,7 +96,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_module import 
 
 def gather(client: Client, names: list[str] | None, node: str | None) -> list[Json]:
     """Read the chosen volumes. Raises ClientError."""
-    nodes = client.get("/nodes")
+    nodes = list_nodes(client)
     found = [it for it in volumes.list_managed_volumes(client) if not names or it["Name"] in names]
     if node:
         owner = find_node(nodes, node)

@@ -9,15 +9,19 @@ import time
 from collections.abc import Callable, Collection, Iterator
 from functools import partial
 
+from ..api import schema
 from ..api.answers import Json
 from ..api.client import Client
 from ..api.errors import ApiError, ClientError
+from ..api.objects import list_nodes, list_services, list_tasks
+from ..api.parts import labels_of
 from ..api.polling import poll, retry_request
+from ..api.schema import LossFinding, NodeSpec
 from ..deploy.data.anonymous_volumes import list_anonymous_folders
-from ..resources.cluster import find_node, node_summary, update_spec
+from ..resources.cluster import find_node, node_summary
 from ..resources.health import problems, short_by_drains
-from ..resources.patch import labels_of
 from ..resources.routes import ROUTER_LABEL, describe_router_problem, read_routers, read_routes
+from ..resources.typed_cluster import update_node
 from ..resources.volumes import list_managed_volumes
 from ..rules import levels
 from ..rules.remedies import Action, advise_verb
@@ -44,7 +48,7 @@ def format_reboot_state(node: Json) -> str:
     return reason if reason.startswith("unknown") else f"needed ({reason})" if reason else "no"
 
 
-def explain_refusal(host: str, findings: list[Json], accepted: Collection[str]) -> str:
+def explain_refusal(host: str, findings: list[LossFinding], accepted: Collection[str]) -> str:
     """Return why the host must not reboot; "" if the user has accepted all its costs."""
     costs = [one for one in findings if one["Severity"] == "bad" and one["Kind"] not in accepted]
     if not costs:
@@ -55,13 +59,13 @@ def explain_refusal(host: str, findings: list[Json], accepted: Collection[str]) 
     return "\n".join([f"A reboot of {host} has effects that you have not accepted:", *lines, advice])
 
 
-def find_lost_folders(client: Client, node_id: str) -> Iterator[Json]:
+def find_lost_folders(client: Client, node_id: str) -> Iterator[LossFinding]:
     """Yield a finding for each service with anonymous volumes on the node.
 
     Its next task gets empty ones on any host."""
-    tasks = client.get("/tasks", filters={"node": {node_id: True}})
+    tasks = list_tasks(client, filters={"node": {node_id: True}})
     running = {task.get("ServiceID"): task for task in tasks if task["Status"]["State"] == "running"}
-    for service in client.get("/services") if running else ():
+    for service in list_services(client) if running else ():
         is_job = any(mode.endswith("Job") for mode in service["Spec"].get("Mode") or ())
         if service["ID"] not in running or is_job or labels_of(service).get("swarm.volumes") == "local":
             continue
@@ -96,24 +100,24 @@ class Absence:
 
     def read_node(self) -> Json:
         """Return the node's summary."""
-        found = find_node(self._client.get("/nodes"), self._id)
+        found = find_node(list_nodes(self._client), self._id)
         if found is None:
             raise ClientError(f"the cluster has no node {self._id}; add its host with {Action.ADD_HOST()}")
         node: Json = node_summary(found)
         self._id, self.host = node["id"], node["hostname"] or node["id"]
         return node
 
-    def read_status(self, *, with_names: bool = True) -> Json:
+    def read_status(self, *, with_names: bool = True) -> schema.Absence:
         """Return the effects and the progress of the node's absence."""
-        status = self._client.find(f"/swarm-agent/v1/absences/{self._id}", names=int(with_names))
+        status: schema.Absence | None = self._client.find(f"/swarm-agent/v1/absences/{self._id}", names=int(with_names))
         if status is None:
             raise make_too_old_error()
-        return dict(status)
+        return status
 
-    def check(self, accepted: Collection[str]) -> Json:
+    def check(self, accepted: Collection[str]) -> schema.Absence:
         """Check that the node may reboot now, and return the status of its absence."""
         node = self.read_node()
-        for other in map(node_summary, self._client.get("/nodes")):
+        for other in map(node_summary, list_nodes(self._client)):
             if has_begun(other) and other["id"] != self._id:
                 raise ClientError(f"the reboot of {other['hostname']} has not ended; reboot that host first")
         if not has_begun(node):
@@ -130,7 +134,7 @@ class Absence:
             )
         return self._check_costs(accepted)
 
-    def _check_costs(self, accepted: Collection[str]) -> Json:
+    def _check_costs(self, accepted: Collection[str]) -> schema.Absence:
         answer = self.read_status()
         answer["Findings"] += find_lost_folders(self._client, self._id)
         if text := explain_refusal(self.host, answer["Findings"], accepted):
@@ -140,13 +144,13 @@ class Absence:
     def begin(self, boot: str) -> None:
         """Pause the node, unless it is drained, and make its router's health endpoint fail."""
 
-        def change_spec(spec: Json) -> Json:
+        def change_spec(spec: NodeSpec) -> NodeSpec:
             labels = {LEAVING: LEAVING_VALUE, **(spec.get("Labels") or {}), LABEL: boot}
-            return dict(spec, Labels=labels, Availability="drain" if spec["Availability"] == "drain" else "pause")
+            return {**spec, "Labels": labels, "Availability": "drain" if spec["Availability"] == "drain" else "pause"}
 
         self._update_node(change_spec)
 
-    def wait_until_empty(self, accepted: Collection[str], notice: int) -> Json:
+    def wait_until_empty(self, accepted: Collection[str], notice: int) -> schema.Absence:
         """Wait until nothing depends on the node, and for `notice` seconds. Then check and return the costs again."""
         noticed = time.monotonic() + notice
         self._wait_until_clear(
@@ -168,13 +172,13 @@ class Absence:
     def end(self) -> None:
         """Undo `begin`."""
 
-        def change_spec(spec: Json) -> Json:
+        def change_spec(spec: NodeSpec) -> NodeSpec:
             labels = dict(spec.get("Labels") or {})
             if labels.pop(LABEL, None) is None:
                 return spec
             if labels.get(LEAVING) == LEAVING_VALUE:
                 del labels[LEAVING]
-            return dict(spec, Labels=labels, Availability="drain" if spec["Availability"] == "drain" else "active")
+            return {**spec, "Labels": labels, "Availability": "drain" if spec["Availability"] == "drain" else "active"}
 
         self._update_node(change_spec)
 
@@ -187,9 +191,9 @@ class Absence:
             self._timeout,
         )
 
-    def _update_node(self, change: Callable[[Json], Json]) -> None:
+    def _update_node(self, change: Callable[[NodeSpec], NodeSpec]) -> None:
         """Change the node's spec. Retry after a conflict and during a leader election."""
-        update = partial(update_spec, self._client, f"/nodes/{self._id}", change)
+        update = partial(update_node, self._client, self._id, change)
         try:
             retry_request(update, lambda error: error.conflict or error.transient, SETTLE, POLL)
         except ApiError as refusal:
@@ -212,10 +216,10 @@ class Absence:
         answer = self.read_status(with_names=False)
         # An ignored service may fail to start elsewhere, but its tasks on this host must still end in order.
         found = [text for name, text in answer["Remaining"].items() if name not in self._ignored]
-        tasks = self._client.get("/tasks", filters={"node": {self._id: True}}) if not found else []
+        tasks = list_tasks(self._client, filters={"node": {self._id: True}}) if not found else []
         if any(task.get("ServiceID") and task["Status"]["State"] == "running" for task in tasks):
             found += [*answer["Remaining"].values()] or ["tasks still run there"]
-        nodes = [node_summary(node) for node in self._client.get("/nodes")]
+        nodes = [node_summary(node) for node in list_nodes(self._client)]
         if answer["Floating"] and any(map(_can_take_address, nodes)):
             found.append(f"it still holds {answer['Floating']}; see `journalctl -u swarm-address` on the routers")
         if any(ROUTER_LABEL in node["labels"] for node in nodes if node["id"] == self._id):
@@ -226,7 +230,7 @@ class Absence:
         return found
 
     def _list_node_problems(self) -> list[str]:
-        node, nodes = self.read_node(), self._client.get("/nodes")
+        node, nodes = self.read_node(), list_nodes(self._client)
         found: list[str] = problems(nodes, [], [self._id], managers=False)
         if node["role"] == "manager" and node["reachability"] != "reachable":
             found.append(f"manager {self.host} is {node['reachability']}")
@@ -238,13 +242,13 @@ class Absence:
         """Return the node's broken network paths. A firewall rule or WireGuard may not survive a reboot.
 
         They are not checked before the reboot, because the reboot may fix them."""
-        return list(self.read_status(with_names=False)["OwnPaths"])
+        return self.read_status(with_names=False)["OwnPaths"]
 
     def _list_floating_problems(self) -> list[str]:
         return [one["Problem"] for one in read_routes(self._client).get("Floating") or () if one["Problem"]]
 
     def _list_cluster_problems(self) -> list[str]:
-        nodes, services = self._client.get("/nodes"), self._client.get("/services", status=True)
+        nodes, services = list_nodes(self._client), list_services(self._client, status=True)
         ignored = {*self._ignored, *short_by_drains(nodes, services, list_managed_volumes(self._client))}
         ignored.update(list_completed_services(self._client, services))
         answer = self.read_status(with_names=False)

@@ -11,6 +11,7 @@ from ..api.answers import Json, parse_answer
 from ..api.client import Client
 from ..api.errors import ClientError, convert_error
 from ..api.polling import Tell
+from ..api.schema import VolumeInfo
 from ..resources import backup_lists, volume_changes
 from ..resources.backup_jobs import Backup, Jobs
 from ..resources.volumes import list_managed_volumes, make_volume_path, read_backups, require_release
@@ -178,7 +179,7 @@ def plan_copy(jobs: Jobs, source: str, target: str, term: str) -> CopyPlan:
     backup = find_backup(jobs, source, term)
     if not (term and backup.id.startswith(term)):
         backup = _skip_incomplete_sets(jobs, source, backup)
-    volume = jobs.client.get(make_volume_path(target))
+    volume: VolumeInfo = jobs.client.get(make_volume_path(target))
     _start_reading(jobs, source, "copy", backup, {"Into": target, "DryRun": True}).await_result()
     warnings = [
         f"a database keeps its passwords in its data, so a database in {target} will need the passwords of {source}; "

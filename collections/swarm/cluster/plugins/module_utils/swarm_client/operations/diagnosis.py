@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from ..api.answers import Json
 from ..api.client import Client, join_path
 from ..api.errors import ApiError, ClientError, Kind
 from ..api.levels import lacks_call
+from ..api.schema import LossReport, Overlap
 from ..rules import levels
 
 LOSSES = "/swarm-agent/v1/losses"
@@ -42,7 +42,7 @@ def read_advice(client: Client) -> list[dict[str, str]]:
     return list(client.optional("/swarm-agent/v1/ui/advice") or ())
 
 
-def _describe_overlap(overlap: Json) -> dict[str, str]:
+def _describe_overlap(overlap: Overlap) -> dict[str, str]:
     """Return the problem entry for a network that overlaps a host's own addresses or routes."""
     text, reason, severity = overlap["Problem"], overlap["Remedy"], "bad" if overlap["Vital"] else "warning"
     return {"kind": "overlap", "id": "", "name": "", "text": text, "reason": reason, "severity": severity}
@@ -52,13 +52,15 @@ def is_error(problem: dict[str, str]) -> bool:
     return problem["severity"] == "bad"
 
 
-def predict_loss(client: Client, nodes: Sequence[str], *, of_all: bool = False) -> Json:
+def predict_loss(client: Client, nodes: Sequence[str], *, of_all: bool = False) -> LossReport:
     """Return the effects of losing these nodes at once, or all nodes. By default, report on each node separately."""
     try:
         if of_all or len(nodes) > 1:
             query = {"all": "1"} if of_all else {"nodes": ",".join(nodes)}
-            return dict(client.get("/swarm-agent/v1/joint-loss", **query))
-        return dict(client.get(join_path(LOSSES, nodes[0]) if any(nodes) else LOSSES))
+            report: LossReport = client.get("/swarm-agent/v1/joint-loss", **query)
+        else:
+            report = client.get(join_path(LOSSES, nodes[0]) if any(nodes) else LOSSES)
+        return report
     except ApiError as error:
         if error.kind == Kind.UNKNOWN_ROUTE:
             raise ClientError(

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any, NamedTuple
 
-from ..api.answers import Json
 from ..api.client import Client, join_path
 from ..api.errors import ClientError, Kind
+from ..api.schema import HostDisks, JudgedCopy
 
 DISKS, COPIES = "/swarm-agent/v1/disks", "/swarm-agent/v1/set-aside"
 PATIENCE = 1900  # seconds; a manager gives a host half an hour to walk or delete its files
@@ -17,11 +17,11 @@ MOVED, REPLACED, LAST_COPY = "moved", "replaced", "last-copy"
 class PrunePlan(NamedTuple):
     """The chosen set-aside copies: those to delete, and those that must stay."""
 
-    delete: list[Json]
-    keep: list[Json]
+    delete: list[JudgedCopy]
+    keep: list[JudgedCopy]
 
 
-def read_usage(client: Client, node: str | None = None) -> list[Json]:
+def read_usage(client: Client, node: str | None = None) -> list[HostDisks]:
     """Return the disks of one host, or of all."""
     return list(_call_api(client, "GET", DISKS, node))
 
@@ -42,13 +42,14 @@ def plan_prune(
         raise ClientError("to delete a last copy, name its volume or its id")
     may_go = {MOVED: True, REPLACED: is_named, LAST_COPY: last_copy}  # replaced data has writes that no backup has
     plan = PrunePlan([], [])
-    for copy in _call_api(client, "GET", COPIES, node):
+    copies: list[JudgedCopy] = _call_api(client, "GET", COPIES, node)
+    for copy in copies:
         if volume in (None, copy["Volume"]) and (ids is None or copy["ID"] in ids):
             (plan.delete if may_go.get(copy["Standing"]) else plan.keep).append(copy)
     return plan
 
 
-def delete_copy(client: Client, copy: Json) -> None:
+def delete_copy(client: Client, copy: JudgedCopy) -> None:
     """Delete a copy of a plan. The manager refuses one that has become the last copy since."""
     _call_api(client, "DELETE", join_path(COPIES, copy["ID"]), copy["NodeID"], last_copy=copy["Standing"] == LAST_COPY)
 

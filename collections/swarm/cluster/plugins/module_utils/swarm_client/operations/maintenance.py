@@ -4,17 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from ..api.answers import Json
 from ..api.client import Client, join_path
 from ..api.errors import ClientError
 from ..api.polling import poll, read_patiently
+from ..api.schema import MaintenanceSettings, MaintenanceStatus, RouteList, RouterStatus
 from ..resources.routes import read_routes
 from ..resources.volumes import read_feature_level, require_release
 from ..rules import levels
 
 PATH = "/swarm-agent/v1/maintenance"
 RETRY_AFTER = 300  # seconds
-OFF: Json = {
+OFF: MaintenanceStatus = {
     "Enabled": False,
     "Since": "",
     "User": "",
@@ -24,21 +24,26 @@ OFF: Json = {
 _STORED = "the change is stored, and each router applies it as soon as it can; `swarm route ls` shows the routers"
 
 
-def read_maintenance(client: Client, stack: str) -> Json:
+def read_maintenance(client: Client, stack: str) -> MaintenanceStatus:
     """Return the stack's state. A cluster of an earlier release has no maintenance mode."""
-    return dict(client.get(join_path(PATH, stack))) if read_feature_level(client) >= levels.MAINTENANCE else OFF
+    return client.get(join_path(PATH, stack)) if read_feature_level(client) >= levels.MAINTENANCE else OFF
 
 
-def build_settings(allow: Sequence[str], retry_after: int, page: str) -> Json:
+def build_settings(allow: Sequence[str], retry_after: int, page: str) -> MaintenanceSettings:
     """Return the settings of a request. An entry of `allow` may hold several addresses with commas."""
     addresses = [address for entry in allow for address in entry.split(",")]
     return {"Allow": addresses, "RetryAfter": retry_after, "Page": page}
 
 
-def start_maintenance(client: Client, stack: str, settings: Json, user: str, dry_run: bool = False) -> Json:
+def start_maintenance(
+    client: Client, stack: str, settings: MaintenanceSettings, user: str, dry_run: bool = False
+) -> MaintenanceStatus:
     """Store the settings in place of earlier ones, and return the new state."""
     require_release(client, levels.MAINTENANCE, "maintenance mode")
-    return dict(client.post(join_path(PATH, stack), {"Settings": settings, "User": user, "DryRun": dry_run}))
+    state: MaintenanceStatus = client.post(
+        join_path(PATH, stack), {"Settings": settings, "User": user, "DryRun": dry_run}
+    )
+    return state
 
 
 def end_maintenance(client: Client, stack: str) -> None:
@@ -46,13 +51,13 @@ def end_maintenance(client: Client, stack: str) -> None:
     client.delete(join_path(PATH, stack))
 
 
-def list_lagging_routers(routers: list[Json]) -> list[str]:
+def list_lagging_routers(routers: list[RouterStatus]) -> list[str]:
     """Return the routers that are up and lack the latest routes, each with its reason."""
     lagging = (router for router in routers if router["State"] not in ("ready", "down"))
     return [f"{router['Hostname']} ({router['Error'] or router['State']})" for router in lagging]
 
 
-def list_router_warnings(routers: list[Json]) -> list[str]:
+def list_router_warnings(routers: list[RouterStatus]) -> list[str]:
     """Return a warning for each router that the managers cannot reach."""
     return [
         f"router {router['Hostname']} is down; if it still has visitors, it serves them as before until it returns"
@@ -61,7 +66,7 @@ def list_router_warnings(routers: list[Json]) -> list[str]:
     ]
 
 
-def await_routers(client: Client, timeout: float) -> Json:
+def await_routers(client: Client, timeout: float) -> RouteList:
     """Wait until each router that is up serves the stored state, and return the routes and routers."""
     for _waited in poll(timeout):
         listed = read_patiently(lambda: read_routes(client), _STORED)

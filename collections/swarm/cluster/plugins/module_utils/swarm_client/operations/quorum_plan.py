@@ -10,6 +10,7 @@ from collections.abc import Mapping, Sequence
 
 from ..api.answers import Json
 from ..rules.reasons import REMOVED, read_fault
+from ..api.schema import LostNode, ObservedNode, QuorumReport, VolumeAtRisk
 from ..rules.remedies import DISASTERS_PAGE, Action, advise_verb
 from ..rules.words import format_age, parse_stamp
 from .recovery_plan import describe_backup
@@ -26,7 +27,13 @@ class Refusal(Exception):
         self.worker = worker
 
 
-def make_plan(reports: Mapping[str, Json], addresses: Mapping[str, list[str]], agreed: Json | None = None) -> Json:
+class Report(QuorumReport, total=False):
+    """An agent's report, with the time at which its host has read it."""
+
+    Now: float
+
+
+def make_plan(reports: Mapping[str, Report], addresses: Mapping[str, list[str]], agreed: Json | None = None) -> Json:
     """Plan the recovery of the quorum. filter/quorum_plan.yml describes the result.
 
     `addresses` has each host of the inventory, and `reports` the hosts that answer. With `agreed`, the result may lose
@@ -48,7 +55,7 @@ def _check_agreed(found: Json, agreed: Json) -> None:
         raise Refusal("the hosts have changed since the plan was shown; the next run shows the new plan")
 
 
-def _read_position(told: Json) -> list[int]:
+def _read_position(told: Report | ObservedNode) -> list[int]:
     return [told["Position"]["Term"], told["Position"]["Index"]]
 
 
@@ -56,14 +63,14 @@ def _count_seconds_since(stamp: str, now: float) -> int:
     return max(int(now - parse_stamp(stamp)), 0)
 
 
-def _join_names(nodes: list[Json]) -> str:
+def _join_names(nodes: list[ObservedNode]) -> str:
     return ", ".join(sorted(node["Hostname"] or node["ID"] for node in nodes))
 
 
 class Survey:
     """The hosts' reports. `managers` has those with a raft log, except managers that a recovery has removed."""
 
-    def __init__(self, reports: Mapping[str, Json], addresses: Mapping[str, list[str]]) -> None:
+    def __init__(self, reports: Mapping[str, Report], addresses: Mapping[str, list[str]]) -> None:
         self.reports, self.addresses = dict(sorted(reports.items())), addresses
         self.members = {name: it for name, it in self.reports.items() if it["NodeID"] and read_fault(it) != REMOVED}
         dismissed = {raft for it in self.members.values() for raft in it.get("Recovery", {}).get("Dismissed", ())}
@@ -245,10 +252,10 @@ class Survey:
             f"the cluster has a quorum, as {host} confirms. For a host that is lost, use {Action.REPLACE_HOST('HOST')}."
         )
 
-    def _is_host_of(self, name: str, node: Json) -> bool:
-        return bool(node["Hostname"] == name or node["Addr"] in self.addresses[name])
+    def _is_host_of(self, name: str, node: LostNode | ObservedNode) -> bool:
+        return node["Hostname"] == name or node["Addr"] in self.addresses[name]
 
-    def _find_lost_hosts(self, lost: list[Json], nodes: list[Json]) -> list[str]:
+    def _find_lost_hosts(self, lost: Sequence[LostNode | ObservedNode], nodes: list[ObservedNode]) -> list[str]:
         """Return the inventory's hosts that match only lost nodes.
 
         A host that answers is skipped, unless it reports its own removal."""
@@ -262,7 +269,7 @@ class Survey:
         answering = {name for name, report in self.reports.items() if read_fault(report) != REMOVED}
         return [name for name in sorted(self.addresses) if name not in answering and is_only_lost(name)]
 
-    def _list_warnings(self, lost: list[Json], nodes: list[Json]) -> list[str]:
+    def _list_warnings(self, lost: Sequence[LostNode | ObservedNode], nodes: list[ObservedNode]) -> list[str]:
         outside = [name for name, it in self.reports.items() if it["State"] in _OUTSIDE]
         machines = {node["ID"] for node in self.observed if node["Presence"] == "machine"}
         found = [f"{name}: {it['Error']}" for name, it in self.members.items() if it["Error"]]
@@ -291,7 +298,7 @@ class Survey:
         return [f"Warning: {text}" for text in found]
 
 
-def _find_kept_nodes(lost: list[Json], volumes: Sequence[Json]) -> dict[str, str]:
+def _find_kept_nodes(lost: Sequence[LostNode | ObservedNode], volumes: Sequence[VolumeAtRisk]) -> dict[str, str]:
     """Return advice for each lost node with a volume that no surviving node can take, by node id.
 
     These nodes stay in the cluster, so that a new server can inherit their labels and their place in constraints."""
@@ -308,20 +315,20 @@ def _find_kept_nodes(lost: list[Json], volumes: Sequence[Json]) -> dict[str, str
     return found
 
 
-def _describe_set(told: Json) -> str:
+def _describe_set(told: VolumeAtRisk) -> str:
     if mix := told.get("Mix"):
         return f"Warning: {mix}. The volume is recovered only with {Action.ALLOW_MIX()}."
     return f"Warning: volume {told['Name']}: {told['Note']}. With {Action.ALLOW_MIX()}, it gets that backup."
 
 
-def _describe_last_backup(told: Json) -> str:
+def _describe_last_backup(told: VolumeAtRisk) -> str:
     return (
         f"Warning: volume {told['Name']}'s last backup, of {told['LastTime'][:19]}Z, is known to exist only on "
         f"{', '.join(told['LastHosts'])}. To get it, start one of these hosts first."
     )
 
 
-def _plan_volume(told: Json, hostnames: Mapping[str, str], now: float) -> Json:
+def _plan_volume(told: VolumeAtRisk, hostnames: Mapping[str, str], now: float) -> Json:
     """Return a volume's entry in the format of recovery_plan.py, so that the recovery uses no older backup."""
     problem = "the surviving hosts know of no reachable backup" if not told["Backup"] else ""
     return {

@@ -5,12 +5,13 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from ..api.answers import Json
 from ..api.client import Client
 from ..api.errors import ClientError
+from ..api.objects import list_nodes, list_services, list_tasks
+from ..api.parts import restart_policy_of
+from ..api.schema import Service
 from ..deploy.progress import is_server, list_ended_slots
 from ..resources.health import problems, short_by_drains
-from ..resources.patch import read
 from ..resources.routes import describe_router_problem, find_floating_problems, read_routers
 from ..resources.volumes import list_managed_volumes
 
@@ -21,8 +22,8 @@ def check_health(client: Client, params: Mapping[str, Any]) -> tuple[int, list[s
     `params` are the options of swarm_ready.
     """
     try:
-        nodes = client.get("/nodes")
-        services = client.get("/services", status=True) if params["services"] else []
+        nodes = list_nodes(client)
+        services = list_services(client, status=True) if params["services"] else []
         routers = read_routers(client, nodes) if params.get("routers") else []
         volumes = list_managed_volumes(client) if services and params.get("drained_slots") else []
         floating = find_floating_problems(client, params.get("floating_addresses") or [])
@@ -36,14 +37,15 @@ def check_health(client: Client, params: Mapping[str, Any]) -> tuple[int, list[s
     return len(nodes), found
 
 
-def list_completed_services(client: Client, services: list[Json]) -> list[str]:
+def list_completed_services(client: Client, services: list[Service]) -> list[str]:
     """Return the names of the one-shot services whose slots have all completed. A server that exits is down."""
     names = []
     for service in services:
-        may_end = read(service, "Spec.TaskTemplate.RestartPolicy.Condition") in ("none", "on-failure")
-        desired, running = read(service, "ServiceStatus.DesiredTasks"), read(service, "ServiceStatus.RunningTasks")
+        may_end = restart_policy_of(service["Spec"]).get("Condition") in ("none", "on-failure")
+        status = service.get("ServiceStatus", {})
+        desired, running = status.get("DesiredTasks"), status.get("RunningTasks")
         if may_end and desired and not running and not is_server(service):
-            ended = list_ended_slots(service, client.get("/tasks", filters={"service": {service["ID"]: True}}))
+            ended = list_ended_slots(service, list_tasks(client, filters={"service": {service["ID"]: True}}))
             if set(ended) == {"complete"} and len(ended) >= desired:
                 names.append(service["Spec"]["Name"])
     return names

@@ -13,19 +13,22 @@ from collections.abc import Mapping, Sequence
 from ..api.answers import Json
 from ..api.client import Client
 from ..api.errors import ApiError, ClientError
+from ..api.objects import inspect_node, list_nodes, list_services
+from ..api.parts import constraints_of, labels_of, node_state_of
 from ..api.polling import poll
 from ..api.reading import Access
+from ..api.schema import NodeSpec, Placement, ServiceSpec, VolumeInfo
 from ..deploy.progress import CRON_LABEL, runs_once
 from ..resources import image_copies, volume_changes, volumes
 from ..resources.backup_jobs import STATE, Backup, Jobs
-from ..resources.cluster import find_node, node_summary, read_labels, service_summary, update_spec
-from ..resources.patch import labels_of, read
+from ..resources.cluster import find_node, node_summary, read_labels, service_summary
 from ..resources.previews import omit_preview_volumes
+from ..resources.typed_cluster import update_node, update_service
 from ..resources.volumes import make_volume_path, read_backups
 from ..rules import levels
 from ..rules.remedies import Action, advise_verb
 from . import offsite, recovery_plan, restore_plan, volume_recovery
-from .recovery_plan import CONSTRAINTS, is_lost, is_worse
+from .recovery_plan import is_lost, is_worse
 from .volume_recovery import LostVolume
 
 PATIENCE = 90.0
@@ -61,7 +64,7 @@ class Recovery:
     def plan(self) -> Json:
         """Return what `run` would do. Hosts read the repositories for it, and nothing else changes."""
         lost = self._await_loss()
-        services, living = self._client.get("/services"), self._list_living_nodes()
+        services, living = list_services(self._client), self._list_living_nodes()
         managed = {volume["Name"] for volume in volumes.list_managed_volumes(self._client)}
         entries, tied, notes = [], [], []
         for node in lost:
@@ -103,15 +106,15 @@ class Recovery:
     # --- reading -----------------------------------------------------------------------------------------------------
 
     def _list_nodes(self) -> list[Json]:
-        return [node_summary(node) for node in self._client.get("/nodes")]
+        return [node_summary(node) for node in list_nodes(self._client)]
 
     def _list_living_nodes(self) -> list[Json]:
         return [node for node in self._list_nodes() if not is_lost(node) and node["id"] not in self._ids]
 
     def _find_successor(self, lost: Json) -> Json | None:
-        others = [node for node in self._client.get("/nodes") if node["ID"] not in self._ids]
+        others = [node for node in list_nodes(self._client) if node["ID"] not in self._ids]
         found = find_node(others, name) if (name := self._successors.get(lost["id"])) else None
-        return node_summary(found) if found and read(found, "Status.State") == "ready" else None
+        return node_summary(found) if found and node_state_of(found) == "ready" else None
 
     def _is_shared(self, lost: Json) -> bool:
         """Return whether the node's successor also takes the place of another host."""
@@ -200,14 +203,14 @@ class Recovery:
         if volumes.read_feature_level(self._client) < levels.IMAGE_COPIES:
             return {}
         images = image_copies.await_copies(self._client, self._patience, lambda image: image["State"] == "checking")
-        return recovery_plan.find_imageless_services(images, self._client.get("/services"))
+        return recovery_plan.find_imageless_services(images, list_services(self._client))
 
     # --- changing ----------------------------------------------------------------------------------------------------
 
     def _restore_volume(self, volume: Json) -> None:
         """Restore one volume. The generation ties the request to the lost data; the owner's return cancels it."""
         name = volume["name"]
-        present = self._client.get(make_volume_path(name))
+        present: VolumeInfo = self._client.get(make_volume_path(name))
         if present["State"] != "unavailable":
             raise ClientError(f"the owner of volume {name} is not lost any more, so its data was not replaced")
         backup = None if volume["intact"] else Backup(volume["backup"])
@@ -227,12 +230,11 @@ class Recovery:
 
     def _demote_node(self, lost: Json) -> None:
         """Demote a lost manager, because it counts towards the quorum but cannot vote."""
-        path = f"/nodes/{lost['id']}"
-        if lost["role"] and update_spec(self._client, path, lambda spec: {**spec, "Role": "worker"}):
+        if lost["role"] and update_node(self._client, lost["id"], lambda spec: {**spec, "Role": "worker"}):
             self.actions.append(f"demoted {lost['hostname']}")
         if lost["role"]:
             self._access.wait_until(
-                lambda: (not self._client.get(path).get("ManagerStatus"), "it is in the raft group"),
+                lambda: (not inspect_node(self._client, lost["id"]).get("ManagerStatus"), "it is in the raft group"),
                 f"{lost['hostname']} is not demoted",
             )
 
@@ -241,13 +243,13 @@ class Recovery:
         living, is_shared = self._list_living_nodes(), self._is_shared(lost)
         return {
             service["Spec"]["Name"]: wanted
-            for service in self._client.get("/services")
+            for service in list_services(self._client)
             if (
                 wanted := recovery_plan.rewrite_constraints(
                     service["Spec"], lost, successor, living, is_shared=is_shared
                 )
             )
-            != (read(service["Spec"], CONSTRAINTS) or [])
+            != constraints_of(service["Spec"])
         }
 
     def _lacks_handover(self, lost: Json, successor: Json) -> bool:
@@ -260,19 +262,19 @@ class Recovery:
             return
         labels, host = recovery_plan.select_inherited_labels(lost), successor["hostname"]
 
-        def add_labels(spec: Json) -> Json:
+        def add_labels(spec: NodeSpec) -> NodeSpec:
             return {**spec, "Labels": labels | (spec.get("Labels") or {})}
 
-        if labels and update_spec(self._client, f"/nodes/{successor['id']}", add_labels):
+        if labels and update_node(self._client, successor["id"], add_labels):
             self.actions.append(f"gave {host} the labels of {lost['hostname']}")
         for name, constraints in self._plan_constraints(lost, successor).items():
 
-            def set_constraints(spec: Json, constraints: list[str] = constraints) -> Json:
+            def set_constraints(spec: ServiceSpec, constraints: list[str] = constraints) -> ServiceSpec:
                 template = spec["TaskTemplate"]
-                placement = {**template["Placement"], "Constraints": constraints}
+                placement: Placement = {**template["Placement"], "Constraints": constraints}
                 return {**spec, "TaskTemplate": {**template, "Placement": placement}}
 
-            update_spec(self._client, f"/services/{name}", set_constraints)
+            update_service(self._client, name, set_constraints)
             self.actions.append(f"put {host} into the constraints of service {name}")
             self.warnings.append(
                 f"service {name} now has the constraints {', '.join(constraints)}. If a file names "
@@ -288,7 +290,7 @@ class Recovery:
             f"service {it['Spec']['Name']} was excluded from {lost['hostname']}, "
             f"but may run on {successor['hostname']}, "
             "which replaces other hosts too"
-            for it in self._client.get("/services")
+            for it in list_services(self._client)
             if recovery_plan.find_exclusions(it["Spec"], lost, living)
         ]
 
@@ -373,7 +375,7 @@ class Recovery:
         for _waited in poll(seconds, POLL):
             lasting = [
                 service_summary(service)
-                for service in self._client.get("/services", status=True)
+                for service in list_services(self._client, status=True)
                 if not runs_once(service) and CRON_LABEL not in labels_of(service)
             ]
             short = [it for it in lasting if it["running"] < it["desired"] and it["name"] not in excused]

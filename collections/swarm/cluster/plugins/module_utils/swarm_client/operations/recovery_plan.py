@@ -10,13 +10,13 @@ import re
 from collections.abc import Collection, Iterable, Sequence
 
 from ..api.answers import Json
+from ..api.parts import constraints_of, container_of, labels_of, replicas_of, spec_of, volume_options_of
+from ..api.schema import ImageSafety, Service, ServiceSpec
 from ..resources.backup_jobs import Backup
-from ..resources.patch import labels_of, read
 from ..rules.remedies import DISASTERS_PAGE, Action
 from ..rules.words import format_age, format_stamp, parse_stamp
 from .volume_recovery import LostVolume, Way
 
-CONSTRAINTS = "TaskTemplate.Placement.Constraints"
 _STACK = "com.docker.stack.namespace"
 _EQUALS = re.compile(r"\s*([\w.-]+)\s*==\s*(.*?)\s*")
 _NAMES = ("node.id", "node.hostname")
@@ -52,29 +52,28 @@ def _meets_constraint(node: Json, constraint: str) -> bool:
     return key in known and known[key].lower() == value
 
 
-def find_pinning_constraints(spec: Json, lost: Json, living: Sequence[Json]) -> list[str]:
+def find_pinning_constraints(spec: ServiceSpec, lost: Json, living: Sequence[Json]) -> list[str]:
     """Return the constraints of a service that the lost node has met, and that no living one meets."""
-    constraints = read(spec, CONSTRAINTS) or []
     return [
         it
-        for it in constraints
+        for it in constraints_of(spec)
         if _meets_constraint(lost, it) and not any(_meets_constraint(node, it) for node in living)
     ]
 
 
-def find_exclusions(spec: Json, lost: Json, living: Sequence[Json]) -> list[str]:
+def find_exclusions(spec: ServiceSpec, lost: Json, living: Sequence[Json]) -> list[str]:
     """Return the constraints with `!=` that name the lost node, and no living one."""
 
     def excludes_node(node: Json, constraint: str) -> bool:
         opposite = constraint.replace("!=", "==")
         return "!=" in constraint and _parse_equality(opposite)[0] in _NAMES and _meets_constraint(node, opposite)
 
-    constraints = read(spec, CONSTRAINTS) or []
+    constraints = constraints_of(spec)
     return [it for it in constraints if excludes_node(lost, it) and not any(excludes_node(node, it) for node in living)]
 
 
 def rewrite_constraints(
-    spec: Json, lost: Json, successor: Json, living: Sequence[Json], *, is_shared: bool
+    spec: ServiceSpec, lost: Json, successor: Json, living: Sequence[Json], *, is_shared: bool
 ) -> list[str]:
     """Return the service's constraints with the successor in place of the lost node.
 
@@ -86,19 +85,19 @@ def rewrite_constraints(
         key, operator = _parse_equality(constraint.replace("!=", "=="))[0], "!=" if "!=" in constraint else "=="
         return f"{key}{operator}{names[key]}" if constraint in stale and key in names else constraint
 
-    return [rewrite_constraint(constraint) for constraint in read(spec, CONSTRAINTS) or []]
+    return [rewrite_constraint(constraint) for constraint in constraints_of(spec)]
 
 
-def _list_unmanaged_data(service: Json, managed: Collection[str]) -> list[str]:
+def _list_unmanaged_data(service: Service, managed: Collection[str]) -> list[str]:
     """Return the service's writable volumes and bind mounts that have no backups."""
     found = []
-    for mount in read(service, "Spec.TaskTemplate.ContainerSpec.Mounts") or []:
+    for mount in container_of(spec_of(service)).get("Mounts") or []:
         source = mount.get("Source") or ""
         if not source or mount.get("ReadOnly"):
             continue
         if mount.get("Type") == "volume":
             is_managed = source in managed or ("{{" in source and labels_of(service).get("swarm.volumes") == "managed")
-            driver = read(mount, "VolumeOptions.DriverConfig") or {}
+            driver = volume_options_of(mount).get("DriverConfig") or {}
             is_elsewhere = (
                 driver.get("Name", "local") != "local" or (driver.get("Options") or {}).get("o", "bind") != "bind"
             )
@@ -109,7 +108,7 @@ def _list_unmanaged_data(service: Json, managed: Collection[str]) -> list[str]:
 
 
 def find_pinned_services(
-    services: Iterable[Json], lost: Json, living: Sequence[Json], managed: Collection[str], has_successor: bool
+    services: Iterable[Service], lost: Json, living: Sequence[Json], managed: Collection[str], has_successor: bool
 ) -> list[Json]:
     """Return the services that could run only on the lost node."""
     found = []
@@ -117,7 +116,7 @@ def find_pinned_services(
         constraints = find_pinning_constraints(service["Spec"], lost, living)
         if not constraints:
             continue
-        is_stopped = read(service, "Spec.Mode.Replicated.Replicas") == 0
+        is_stopped = replicas_of(service["Spec"]) == 0
         found.append(
             {
                 "name": service["Spec"]["Name"],
@@ -186,7 +185,7 @@ def is_worse(entry: Json, other: Json) -> bool:
     return not other["problem"] and bool(entry["problem"] or list(entry["order"]) < list(other["order"]))
 
 
-def find_imageless_services(images: Iterable[Json], services: Iterable[Json]) -> dict[str, str]:
+def find_imageless_services(images: Iterable[ImageSafety], services: Iterable[Service]) -> dict[str, str]:
     """Map each service whose built image or content no host has to its project, or to "" if it has none."""
     names = {name for image in images if image["State"] == "missing" for name in image["Services"]}
     return {it["Spec"]["Name"]: labels_of(it).get(_STACK, "") for it in services if it["Spec"]["Name"] in names}
@@ -264,7 +263,7 @@ def _describe_service(service: Json) -> str:
     return f"Service {name} ({constraints}) goes to the host that replaces {service['lost']}{empty}."
 
 
-def describe_exclusions(services: Iterable[Json], lost: Json, living: Sequence[Json]) -> list[str]:
+def describe_exclusions(services: Iterable[Service], lost: Json, living: Sequence[Json]) -> list[str]:
     """Return a line for each service that will be excluded from the lost node's successor."""
     return [
         f"Service {it['Spec']['Name']} ({' and '.join(found)}) is excluded from the host that replaces "

@@ -14,6 +14,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from ..api.answers import Json
+from ..api.schema import SavedContents, SavedHost, SavedVolume, Snapshot
 from ..rules.address_choice import is_address
 from ..rules.remedies import DISASTERS_PAGE, Action, advise_verb
 from ..rules.words import join_names, parse_stamp
@@ -45,7 +46,7 @@ def read_progress(labels: Mapping[str, str]) -> Progress | None:
     return Progress(*words) if len(words) == len(Progress._fields) else None
 
 
-def describe_later_backups(newest: Json, progress: Progress | None) -> list[str]:
+def describe_later_backups(newest: Snapshot, progress: Progress | None) -> list[str]:
     """Return evidence that the original cluster has run since the restore began.
 
     A paused cluster writes no state backup to the repository, so a new backup must be the original's."""
@@ -64,12 +65,11 @@ def find_foreign_hosts(hosts: Sequence[Json], node_ids: Sequence[str]) -> list[s
     return [host["name"] for host in members if host["node_id"] not in ours]
 
 
-def choose_successors(old: Sequence[Json], hosts: Sequence[Json]) -> dict[str, Json]:
+def choose_successors(old: Sequence[SavedHost], hosts: Sequence[Json]) -> dict[str, Json]:
     """Choose each old node's new host: by hostname, else by address, else the host that replaces the fewest nodes."""
-    found: dict[str, Json] = {}
-    for theirs, ours in (("Hostname", "hostname"), ("Address", "address")):
-        known = {host[ours]: host for host in hosts}
-        found = {node["ID"]: known[node[theirs]] for node in old if node[theirs] in known} | found
+    by_name, by_address = ({host[key]: host for host in hosts} for key in ("hostname", "address"))
+    found = {node["ID"]: by_address[node["Address"]] for node in old if node["Address"] in by_address}
+    found |= {node["ID"]: by_name[node["Hostname"]] for node in old if node["Hostname"] in by_name}
     for node in (it for it in old if it["ID"] not in found):
         burden = Counter(host["name"] for host in found.values())
         ranks = [(burden[host["name"]], host["manager"] != bool(node["Manager"])) for host in hosts]
@@ -88,7 +88,7 @@ def make_plan(
     allow_mix: bool = False,
 ) -> Json:
     """Return the plan in the format that the module returns. `signs` say why the original cluster seems to run."""
-    contents = saved["Contents"]
+    contents: SavedContents = saved["Contents"]
     heirs = choose_successors(contents["Hosts"], hosts)
     volumes = [_plan_volume(volume, heirs, now, allow_mix) for volume in contents["Volumes"]]
     backup = _summarize_backup(saved["Snapshot"], now)
@@ -130,7 +130,7 @@ def make_plan(
     }
 
 
-def _summarize_backup(snapshot: Json | None, now: float) -> Json:
+def _summarize_backup(snapshot: Snapshot | None, now: float) -> Json:
     if not snapshot:
         return {"backup": "", "time": "", "order": [], "age": 0}
     taken = parse_stamp(snapshot["Time"])
@@ -138,7 +138,7 @@ def _summarize_backup(snapshot: Json | None, now: float) -> Json:
     return {"backup": snapshot["ID"], "time": snapshot["Time"], "order": order, "age": max(int(now - taken), 0)}
 
 
-def _plan_volume(volume: Json, heirs: Mapping[str, Json], now: float, allow_mix: bool) -> Json:
+def _plan_volume(volume: SavedVolume, heirs: Mapping[str, Json], now: float, allow_mix: bool) -> Json:
     snapshot, problem = volume.get("Snapshot"), volume["Problem"]
     if not allow_mix:
         snapshot, problem = volume.get("InSet", snapshot), problem or advise_mix(volume.get("Mix", ""))
@@ -152,7 +152,7 @@ def _plan_volume(volume: Json, heirs: Mapping[str, Json], now: float, allow_mix:
     }
 
 
-def _derive_variables(contents: Json) -> Json:
+def _derive_variables(contents: SavedContents) -> Json:
     """Return the inventory variables whose defaults would contradict the restored state."""
     variables: Json = {}
     if contents["DataPathPort"] not in (0, DEFAULT_PORT):
@@ -162,7 +162,7 @@ def _derive_variables(contents: Json) -> Json:
     return variables
 
 
-def _describe_hosts(old: Sequence[Json], hosts: Sequence[Json], heirs: Mapping[str, Json]) -> Iterator[str]:
+def _describe_hosts(old: Sequence[SavedHost], hosts: Sequence[Json], heirs: Mapping[str, Json]) -> Iterator[str]:
     for host in hosts:
         names = [node["Hostname"] for node in old if heirs[node["ID"]] is host]
         former = join_names(names, len(names))
@@ -176,7 +176,7 @@ def _describe_volume(volume: Json) -> str:
     return f"Volume {volume['name']} gets {describe_backup(volume)}."
 
 
-def _describe_sets(volumes: Sequence[Json], allow_mix: bool) -> Iterator[str]:
+def _describe_sets(volumes: Sequence[SavedVolume], allow_mix: bool) -> Iterator[str]:
     for volume in volumes:
         yield from (f"Warning: volume {volume['Name']}: {text}." for text in volume.get("Warnings", ()))
         if allow_mix and (volume.get("Mix") or volume.get("Note")):
@@ -207,11 +207,11 @@ def describe_unknown_volumes(names: Sequence[str]) -> list[str]:
     ]  # fmt: skip
 
 
-def _list_unmanaged_data(contents: Json) -> list[tuple[str, list[str]]]:
+def _list_unmanaged_data(contents: SavedContents) -> list[tuple[str, list[str]]]:
     return sorted(contents["Unmanaged"].items())
 
 
-def _describe_access(contents: Json, now: float) -> Iterator[str]:
+def _describe_access(contents: SavedContents, now: float) -> Iterator[str]:
     """Yield who can log in to the restored cluster. The backup does not know of later removals."""
     present = datetime.datetime.fromtimestamp(now, datetime.UTC).isoformat()
     keys = [key for key in contents["AccessKeys"] if not "" < key.get("ExpiresAt", "") <= present]
@@ -225,7 +225,7 @@ def _describe_access(contents: Json, now: float) -> Iterator[str]:
         yield f"These tokens of the web page are valid: {', '.join(contents['PageTokens'])}."
 
 
-def _list_notes(contents: Json, hosts: Sequence[Json], now: float) -> Iterator[str]:
+def _list_notes(contents: SavedContents, hosts: Sequence[Json], now: float) -> Iterator[str]:
     floating = {host["floating"].partition("/")[0] for host in hosts}
     for address in (it for it in contents["Floating"] if it.partition("/")[0] not in floating):
         yield f"The floating address {address} is not kept. To keep it, add {Action.ROUTER_ADDRESS(address)}"
@@ -265,7 +265,7 @@ def _explain_running_original(signs: list[str]) -> list[str]:
     return [*(f"the original cluster still runs: {sign}" for sign in signs), advice] if signs else []
 
 
-def _list_losses(contents: Json, volumes: Sequence[Json]) -> list[str]:
+def _list_losses(contents: SavedContents, volumes: Sequence[Json]) -> list[str]:
     found = [f"volume {it['name']} cannot be restored: {it['problem']}" for it in volumes if it["problem"]]
     found += [
         f"service {name} would start without its {' and '.join(data)}" for name, data in _list_unmanaged_data(contents)

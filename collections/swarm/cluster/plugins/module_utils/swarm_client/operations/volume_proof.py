@@ -8,6 +8,7 @@ from ..api.answers import Json, parse_answer
 from ..api.client import Client
 from ..api.errors import ClientError
 from ..api.polling import poll, read_patiently
+from ..api.schema import ProofHealth
 from ..resources import backup_jobs
 from ..resources.backup_jobs import Backup, Jobs, Started
 from ..resources.volumes import make_volume_path
@@ -35,11 +36,12 @@ class Proof:
 
 def has_backup(client: Client, name: str) -> bool:
     """Return whether the volume has a backup to prove. Raises ClientError."""
-    if (health := client.find(make_volume_path(name, "proof"))) is None:
+    health: ProofHealth | None = client.find(make_volume_path(name, "proof"))
+    if health is None:
         raise ClientError(
             "this host's agent is too old for proofs (restore tests)", remedy=f"upgrade it with {Action.UPGRADE()}"
         )
-    return bool(health["State"] != "none")
+    return health["State"] != "none"
 
 
 def start_proof(jobs: Jobs, name: str, node: str) -> Started:
@@ -51,7 +53,7 @@ def await_proof(jobs: Jobs, name: str, run: str) -> Proof:
     """Wait until a proof has ended, and report each of its phases. Raises ClientError."""
     phase, remedy = "", f"see {advise_verb(f'volume verify {name} --last')}"
     for _waited in poll(jobs.timeout, backup_jobs.POLL):
-        health = read_patiently(
+        health: ProofHealth = read_patiently(
             lambda: jobs.client.get(make_volume_path(name, "proof")), f"the proof may still run, {remedy}"
         )
         last, running = health.get("Last") or {}, health.get("Run") or {}

@@ -10,6 +10,7 @@ from ..api.answers import Json
 from ..api.client import Client
 from ..api.errors import ClientError
 from ..api.polling import ignore
+from ..api.schema import Backups
 from ..resources import backup_lists, volumes
 from ..resources.backup_jobs import JobFailed, Jobs, RestorePlan, Started
 from ..rules import levels
@@ -69,6 +70,7 @@ def run_restore(jobs: Jobs, name: str, request: Json, plan: RestorePlan) -> Star
 def refuse_mix(client: Client, names: Sequence[str]) -> None:
     """Raise ClientError if one of these volumes was restored without those that are saved with it."""
     for name in names:
-        if mix := (client.find(volumes.make_volume_path(name, "backups")) or {}).get("Mix"):
+        backups: Backups | None = client.find(volumes.make_volume_path(name, "backups"))
+        if backups and (mix := backups.get("Mix")):
             remedy = "restore all of these volumes to the same time, or run `swarm start --allow-mix`"
             raise ClientError(f"{mix}, so nothing was started", remedy=remedy)

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from ..api.answers import Json
 from ..api.client import Client
 from ..api.errors import ClientError, Kind
+from ..api.schema import LossFinding, LossReport
 from ..deploy.changes import Plan
 from ..rules.words import format_count, join_names
 from .inputs import is_pipeline
@@ -19,7 +19,7 @@ class LossNews:
 
     def __init__(self, client: Client, stack: str, warnings: list[str]) -> None:
         self._client, self._stack, self._warnings = client, stack, warnings
-        self._before: Json | None = None
+        self._before: LossReport | None = None
 
     def note_plan(self, plan: Plan, is_first: bool) -> None:
         """Read the costs before the plan is applied. All is news until a deployment of the stack has succeeded.
@@ -36,16 +36,17 @@ class LossNews:
         """Return the closing line, or "". `may_explain`: the user may run `swarm explain --lose`."""
         return "" if self._before is None else describe_news(self._before, self._read_losses(), may_explain)
 
-    def _read_losses(self) -> Json:
+    def _read_losses(self) -> LossReport:
         try:
-            return dict(self._client.get("/swarm-agent/v1/losses", stack=self._stack))
+            report: LossReport = self._client.get("/swarm-agent/v1/losses", stack=self._stack)
+            return report
         except ClientError as error:
             if error.kind != Kind.UNKNOWN_ROUTE:  # agents before 0.6
                 self._warnings.append(f"cannot tell what the loss of a host would cost: {error}")
             return {}
 
 
-def describe_news(before: Json, after: Json, may_explain: bool) -> str:
+def describe_news(before: LossReport, after: LossReport, may_explain: bool) -> str:
     """Return a line about the worst costs that only the later prediction has, or ""."""
     if "Hosts" not in after:  # an access key gets only the summary
         return f"{after['Summary']}." if after != before and after.get("Severity", "ok") != "ok" else ""
@@ -70,15 +71,15 @@ def describe_news(before: Json, after: Json, may_explain: bool) -> str:
     return " ".join(sentences)
 
 
-def _list_findings(report: Json) -> list[tuple[str, Json]]:
+def _list_findings(report: LossReport) -> list[tuple[str, LossFinding]]:
     return [(host["Hostname"], finding) for host in report.get("Hosts", ()) for finding in host["Findings"]]
 
 
-def _list_costs(report: Json) -> list[tuple[str, Json]]:
+def _list_costs(report: LossReport) -> list[tuple[str, LossFinding]]:
     """Return the findings in which the stack loses something, each with its host. Those about data come first."""
     own = [(host, it) for host, it in _list_findings(report) if it.get("Cost") and it["Kind"] not in _OF_THE_CLUSTER]
     return sorted(own, key=lambda pair: pair[1]["Kind"] != "volume")
 
 
-def _list_volumes(report: Json) -> set[str]:
+def _list_volumes(report: LossReport) -> set[str]:
     return {finding["Name"] for _host, finding in _list_findings(report) if finding["Kind"] == "volume"}

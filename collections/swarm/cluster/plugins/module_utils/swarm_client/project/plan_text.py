@@ -8,6 +8,8 @@ from collections.abc import Iterable, Iterator
 from typing import Any
 
 from ..api.answers import Json
+from ..api.parts import container_of, file_name_of, image_of, labels_of, replicas_of, spec_of
+from ..api.schema import ServiceSpec
 from ..deploy.changes import (
     BackUp,
     BuildImage,
@@ -27,9 +29,7 @@ from ..deploy.plan.restarts import Restart, needs_double_room, predict_restart, 
 from ..deploy.progress import CRON_LABEL
 from ..deploy.state import SLOT
 from ..resources.origins import Origin
-from ..resources.patch import labels_of, read
 from ..resources.registry_logins import parse_registry
-from ..resources.service import IMAGE
 from ..resources.service_values import mode_of
 from ..rules.folders import is_inside
 from ..rules.label_rules import Place
@@ -104,7 +104,7 @@ def _format_change(change: Change) -> Iterator[str]:
                 old = change.before.get(key)
                 if key == "mounts":
                     old, value = (
-                        _describe_mounts(old, read(change.current, "Spec")),
+                        _describe_mounts(old, spec_of(change.current)),
                         _describe_mounts(value, change.spec),
                     )
                 elif key == "registry_auth":
@@ -114,14 +114,14 @@ def _format_change(change: Change) -> Iterator[str]:
                 yield "      It switches all replicas at once, so it needs room for twice the replicas."
 
 
-def _describe_login(spec: Json) -> str:
-    return f"your login for {parse_registry(read(spec, IMAGE))}, which the cluster stores"
+def _describe_login(spec: ServiceSpec) -> str:
+    return f"your login for {parse_registry(image_of(spec))}, which the cluster stores"
 
 
-def _describe_mounts(mounts: list[str] | None, spec: Json) -> list[str]:
+def _describe_mounts(mounts: list[str] | None, spec: ServiceSpec) -> list[str]:
     """Return the mounts as the user knows them: without templates, and with the files that lie on a tmpfs."""
-    slot = "1" if read(spec, "Mode.Replicated.Replicas") in (0, 1) else "N"
-    files = [read(it, "File.Name") or "" for it in read(spec, "TaskTemplate.ContainerSpec.Configs") or ()]
+    slot = "1" if replicas_of(spec) in (0, 1) else "N"
+    files = [file_name_of(it) for it in container_of(spec).get("Configs") or ()]
     texts = []
     for text in mounts or ():
         kind, _space, target = text.partition(" :")

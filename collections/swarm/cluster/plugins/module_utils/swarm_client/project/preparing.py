@@ -9,6 +9,7 @@ from functools import partial
 
 from ..api.client import Client
 from ..api.errors import ClientError
+from ..api.objects import list_services
 from ..compose.finding import Recall
 from ..compose.nodes import ComposeError, Findings
 from ..compose.previews import load_preview
@@ -110,6 +111,6 @@ def _check_linked_name(client: Client, project: Project) -> None:
 
 def _has_stack(client: Client, stack: str) -> bool:
     return bool(
-        client.get("/services", filters=make_stack_filter(stack))
+        list_services(client, filters=make_stack_filter(stack))
         or read_history(client, stack, read_feature_level(client))
     )

@@ -30,6 +30,7 @@ ROWS = (
     ("tests/unit/collection/test_module_rules.py", "deep"),
     ("tests/unit/collection/test_package.py", "test"),
     ("tests/unit/collection/test_wheel.py", "test"),
+    ("tests/unit/collection/test_renamed_fields.py", "test"),  # runs mypy without a cache
     ("tests/unit/collection/test_builders.py", "test"),  # starts engines
     ("tests/unit/volumes/test_holder.py", "test"),  # starts an engine
     ("tests/unit/collection/test_moved_data.py", "deep"),  # starts an engine, and fills a disk

@@ -7,13 +7,19 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
-from typing import Any
 
 from swarm_agent.access.calls import require_stack
 from swarm_agent.manager.predicates import node_is_lost
 from swarm_agent.manager.previews import opening, originals, removal, seeding, setups
 from swarm_agent.model.errors import Conflict, NotFound
-from swarm_agent.model.stack.previews import Preview, PreviewRequest, PreviewSettings, PreviewSetup
+from swarm_agent.model.stack.previews import (
+    Preview,
+    PreviewInfo,
+    PreviewRequest,
+    PreviewSettings,
+    PreviewSetup,
+    PreviewSetupInfo,
+)
 from swarm_agent.status.previews import judge_health, list_urls
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
@@ -35,7 +41,7 @@ async def list_setups(context: Context) -> Response:
 async def store_setup(context: Context) -> Response:
     wanted = context.request.json(PreviewSettings)
 
-    def store(tx: Tx) -> object:
+    def store(tx: Tx) -> PreviewSetupInfo:
         setup = setups.store_setup(tx, context.term, wanted)
         settings, warnings = setup.settings, []
         try:
@@ -58,7 +64,7 @@ async def open_preview(context: Context) -> Response:
 
 
 async def seed_preview(context: Context) -> Response:
-    def advance(tx: Tx) -> object:
+    def advance(tx: Tx) -> PreviewInfo:
         preview = tx.get(Preview, context.term)
         if preview is None or preview.is_removed:
             raise NotFound(f"there is no preview {context.term:.100}")
@@ -85,7 +91,7 @@ async def _write(context: Context, project: str, change: Callable[[Tx], object])
     return json_response(await store.update(change) or {})
 
 
-def _describe_setup(view: Reader, setup: PreviewSetup) -> dict[str, Any]:
+def _describe_setup(view: Reader, setup: PreviewSetup) -> PreviewSetupInfo:
     previews = []
     for preview in view.find(Preview, project=setup.id):
         health, problem = judge_health(view, preview, time.time_ns())
@@ -93,7 +99,7 @@ def _describe_setup(view: Reader, setup: PreviewSetup) -> dict[str, Any]:
     return {"Project": setup.id, "Settings": setup.settings, "Previews": previews, **_describe_originals(view, setup)}
 
 
-def _describe_originals(view: Reader, setup: PreviewSetup) -> dict[str, Any]:
+def _describe_originals(view: Reader, setup: PreviewSetup) -> PreviewSetupInfo:
     """A key learns these names too, so that its deployments can warn of them."""
     return {
         "OriginalHosts": originals.map_hosts(view, setup),
@@ -101,7 +107,7 @@ def _describe_originals(view: Reader, setup: PreviewSetup) -> dict[str, Any]:
     }
 
 
-def _describe_preview(view: Reader, preview: Preview) -> dict[str, Any]:
+def _describe_preview(view: Reader, preview: Preview) -> PreviewInfo:
     holders = removal.list_holders(view, preview.id) if preview.is_removed else []
     return {
         "Project": preview.project,

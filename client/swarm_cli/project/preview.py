@@ -10,7 +10,7 @@ from swarm_cli.questions import add_yes, ask_on_terminal
 from swarm_cli.session import Session
 from swarm_client.api import caller
 from swarm_client.api.errors import ClientError
-from swarm_client.api.schema import PreviewSettings
+from swarm_client.api.schema import PreviewInfo, PreviewSettings
 from swarm_client.api.waits import explain_wait
 from swarm_client.resources import previews
 from swarm_client.resources.preview_setups import change_setup
@@ -113,13 +113,13 @@ def list_previews(session: Session, project_name: str | None, form: str, output:
         output.aside(f"There are no previews. They are set up for {projects}.")
 
 
-def _make_row(preview: previews.Preview) -> tuple[str, ...]:
+def _make_row(preview: PreviewInfo) -> tuple[str, ...]:
     health = preview.get("Health", "unknown")  # an older agent does not say
     identity = preview["Project"], preview["Branch"], preview["Stack"]
     return *identity, health, _describe_end(preview), " ".join(preview["URLs"])
 
 
-def _describe_end(preview: previews.Preview) -> str:
+def _describe_end(preview: PreviewInfo) -> str:
     if not preview["IsRemoved"]:
         return format_local_time(preview["ExpiresAt"])
     return "removed" + "".join(f", waits for {host}" for host in preview["WaitsFor"])

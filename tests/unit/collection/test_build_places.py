@@ -172,3 +172,8 @@ def test_an_empty_variable_does_not_choose_the_local_engine(monkeypatch):
     monkeypatch.setenv("SWARM_LOCAL_ENGINE", "")
     with pytest.raises(ClientError, match=r"SWARM_LOCAL_ENGINE.* empty"):
         LocalEngine().run_docker("version")
+
+
+def test_an_exported_node_that_never_described_itself_has_no_platform():
+    node = {"ID": "new", "Description": {"Hostname": "new", "Platform": None}}
+    assert meets_constraints(node, ["node.hostname==new", "node.platform.os!=linux"])

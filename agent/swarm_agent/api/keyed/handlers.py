@@ -17,7 +17,7 @@ from swarm_agent.model.errors import Conflict
 from swarm_agent.model.network import predefined
 from swarm_agent.model.objects import Network, Service, Task
 from swarm_agent.model.requests import NetworkCreateRequest
-from swarm_agent.model.stack.access import AccessKey
+from swarm_agent.model.stack.access import AccessKey, Caller
 
 from . import backups, images, surveys, tasks, volumes
 from .context import KeyedContext, KeyedHandler
@@ -25,8 +25,10 @@ from .context import KeyedContext, KeyedHandler
 
 async def _caller(context: KeyedContext) -> Response:
     key, grant = context.key, context.key.grant
-    expiry = {"ExpiresAt": key.expires_at, "Warning": key.describe_expiry(time.time_ns())} if key.expires_at else {}
-    return json_response({"Name": key.name, "Role": grant.role, "Stacks": grant.stacks, "Allow": grant.allow, **expiry})
+    caller = Caller(Name=key.name, Role=grant.role, Stacks=grant.stacks, Allow=grant.allow)
+    if key.expires_at:
+        caller |= {"ExpiresAt": key.expires_at, "Warning": key.describe_expiry(time.time_ns())}
+    return json_response(caller)
 
 
 async def _info(context: KeyedContext) -> Response:

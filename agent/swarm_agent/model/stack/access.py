@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import ClassVar, Literal
+from typing import ClassVar, Literal, TypedDict
 
 from swarm_agent.model.base import Object, always
 from swarm_agent.model.objects import Stored
@@ -67,3 +67,14 @@ class ManagerLogin(Object, frozen=True):
     host_keys: list[str] = []  # TYPE BASE64
     problems: list[str] = []
     unchecked: list[str] = []
+
+
+class Caller(TypedDict, total=False):
+    """An access key as the API shows it to its user."""
+
+    Name: str
+    Role: str
+    Stacks: list[str]
+    Allow: list[str]
+    ExpiresAt: str
+    Warning: str

@@ -12,7 +12,7 @@ Only a `Preview` record makes a stack a preview. No label and no name does.
 
 from __future__ import annotations
 
-from typing import ClassVar
+from typing import ClassVar, TypedDict
 
 from swarm_agent.model.base import Object, always
 from swarm_agent.model.objects import Stored
@@ -77,3 +77,34 @@ class PreviewRequest(Object, frozen=True):
     branch: str = ""
     hosts: list[str] = []
     must_exist: bool = False  # the deployment has begun earlier, and must not undo a removal
+
+
+class PreviewInfo(TypedDict, total=False):
+    """A preview as the API shows it."""
+
+    Project: str
+    Branch: str
+    Stack: str
+    Host: str
+    URLs: list[str]
+    ExpiresAt: str
+    Seed: str
+    IsSeeded: bool
+    Seeded: dict[str, str]  # the time of each volume's backup
+    IsRemoved: bool
+    WaitsFor: dict[str, str]  # "up" or "down", by host
+    Health: str  # only in a list, like the next one
+    Problem: str
+    Errors: dict[str, str]  # only after a step of the seeding
+
+
+class PreviewSetupInfo(TypedDict, total=False):
+    """A project's settings. A list has `Project` and `Previews`, and the answer to a change `Keys` and `Warnings`."""
+
+    Project: str
+    Previews: list[PreviewInfo]
+    Keys: list[str]
+    Warnings: list[str]
+    Settings: PreviewSettings
+    OriginalHosts: dict[str, str]
+    SeedQueues: list[str]

@@ -17,6 +17,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.cli
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError, Kind
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.parts import update_state_of
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.patient_client import PatientClient
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.schema import PreviewSetupInfo
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy import changes
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.checks.variables import hide_diff_values
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.data.folder_reading import (
@@ -126,13 +127,11 @@ class Recall(Declaration):
         read_only = (self.params["desired"] or {}).get("read_only", [])
         return {"deployed_folders": recall_folders(self.client, stack, read_only, self.check)}
 
-    def _read_setup(self, project: str) -> previews.Setup:
+    def _read_setup(self, project: str) -> PreviewSetupInfo:
         """Return the set-up of a project's previews. In check mode, an earlier task may not have stored it."""
         if self.check and not (self.ask("/swarm") and previews.find_setup(self.client, project)):
             settings = previews.build_settings(previews.DEFAULTS | {"domain": "preview.invalid"})
-            return previews.Setup(
-                Project=project, Settings=settings, Previews=[], Keys=[], Warnings=[], OriginalHosts={}, SeedQueues=[]
-            )
+            return {"Project": project, "Settings": settings, "Previews": []}
         return previews.require_setup(self.client, project)
 
 

@@ -2,23 +2,11 @@
 
 from __future__ import annotations
 
-from typing import TypedDict
-
 from .client import Client
 from .errors import ClientError
+from .schema import Caller
 
 PATH = "/swarm-agent/v1/caller"
-
-
-class Caller(TypedDict, total=False):
-    """An access key as the agent's api/keyed/handlers.py describes it to its user."""
-
-    Name: str
-    Role: str
-    Stacks: list[str]
-    Allow: list[str]
-    ExpiresAt: str
-    Warning: str
 
 
 class OtherStack(ClientError):

@@ -89,4 +89,4 @@ def answer_check_of(service: Service | None) -> AnswerCheck:
 
 
 def constraints_of(spec: ServiceSpec | None) -> list[str]:
-    return (template_of(spec).get("Placement") or {}).get("Constraints") or []
+    return placement_of(spec).get("Constraints") or []

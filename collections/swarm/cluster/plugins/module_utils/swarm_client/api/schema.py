@@ -131,6 +131,15 @@ class CAConfig(TypedDict, total=False):
     ForceRotate: int
 
 
+class Caller(TypedDict, total=False):
+    Allow: list[str]
+    ExpiresAt: str
+    Name: str
+    Role: str
+    Stacks: list[str]
+    Warning: str
+
+
 class CertificateStatus(TypedDict, total=False):
     ID: str
     Source: str
@@ -978,6 +987,23 @@ class PortStatus(TypedDict, total=False):
     Ports: list[PortConfig]
 
 
+class PreviewInfo(TypedDict, total=False):
+    Branch: str
+    Errors: dict[str, str]
+    ExpiresAt: str
+    Health: str
+    Host: str
+    IsRemoved: bool
+    IsSeeded: bool
+    Problem: str
+    Project: str
+    Seed: str
+    Seeded: dict[str, str]
+    Stack: str
+    URLs: list[str]
+    WaitsFor: dict[str, str]
+
+
 class PreviewRequest(TypedDict, total=False):
     Project: str
     Branch: str
@@ -994,6 +1020,16 @@ class PreviewSettings(TypedDict, total=False):
     Certificates: int
     Allow: list[str]
     Isolated: bool
+
+
+class PreviewSetupInfo(TypedDict, total=False):
+    Keys: list[str]
+    OriginalHosts: dict[str, str]
+    Previews: list[PreviewInfo]
+    Project: str
+    SeedQueues: list[str]
+    Settings: PreviewSettings
+    Warnings: list[str]
 
 
 class Privileges(TypedDict, total=False):
@@ -1094,6 +1130,7 @@ class QuorumRecovery(TypedDict, total=False):
 class QuorumReport(TypedDict, total=False):
     State: str
     Error: str
+    ErrorKind: str
     NodeID: str
     ClusterID: str
     Address: str

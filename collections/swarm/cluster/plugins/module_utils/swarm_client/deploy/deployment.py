@@ -10,8 +10,7 @@ from ..api.client import Client
 from ..api.objects import list_services
 from ..api.polling import Tell, ignore
 from ..api.reading import Access
-from ..api.schema import DeploymentBackup, Service
-from ..resources.previews import Preview
+from ..api.schema import DeploymentBackup, PreviewInfo, Service
 from ..resources.service import Services
 from ..rules.findings import Consent, Finding
 from .changes import Change, Plan
@@ -51,7 +50,7 @@ class Outcome:
     backups: list[DeploymentBackup] = field(default_factory=list)
     is_first: bool = False  # the history has no earlier success
     allowed: list[Finding] = field(default_factory=list)  # also those of earlier plans
-    preview: Preview | None = None
+    preview: PreviewInfo | None = None
 
     @property
     def findings(self) -> list[Finding]:

@@ -12,11 +12,11 @@ from ..api.client import Client, join_path
 from ..api.errors import ApiError, ClientError
 from ..api.failover import write_once
 from ..api.polling import poll
+from ..api.schema import PreviewInfo
 from ..api.waits import explain_wait
 from ..resources import history
 from ..resources.previews import PATH, PreviewTarget, find_preview, find_setup, make_request
 from ..rules import levels
-from ..resources.previews import LEVEL, PATH, Preview, PreviewTarget, find_preview, find_setup, make_request
 from ..rules.words import format_stamp
 from .changes import Plan
 from .deployment import Deployment, Outcome
@@ -30,7 +30,7 @@ class PreviewSteps:
     def __init__(self, deployment: Deployment, target: PreviewTarget) -> None:
         self._deployment, self._client = deployment, deployment.client
         self._target, self._stack = target, target["stack"]
-        self._found: Preview  # the cluster's last answer
+        self._found: PreviewInfo = {}  # the cluster's last answer
 
     def plan_new_preview(self) -> Plan:
         """Plan as for a cluster that does not exist yet. The real one knows no such stack until it is created."""

@@ -13,8 +13,8 @@ from dataclasses import dataclass, field, replace
 from ..api.errors import ClientError
 from ..api.polling import Tell
 from ..api.reading import Access
-from ..rules.reasons import omit_advice
 from ..api.schema import ServiceSpec
+from ..rules.reasons import omit_advice
 from .changes import Change, Plan, Remove
 from .deployed import read_deployed
 from .desired import Options

@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from ..api.answers import Json
-from ..rules.reasons import REMOVED, read_fault
 from ..api.schema import LostNode, ObservedNode, QuorumReport, VolumeAtRisk
+from ..rules.reasons import REMOVED, read_fault
 from ..rules.remedies import DISASTERS_PAGE, Action, advise_verb
 from ..rules.words import format_age, parse_stamp
 from .recovery_plan import describe_backup

@@ -17,7 +17,7 @@ def meets_constraints(node: Node, constraints: Iterable[str]) -> bool:
 def _read_value(node: Node, key: str) -> str | None:
     """Return the node's value for a key, or None for an unknown key."""
     description, spec = node.get("Description", {}), node.get("Spec", {})
-    platform, engine = description.get("Platform", {}), description.get("Engine", {})
+    platform, engine = description.get("Platform") or {}, description.get("Engine") or {}
     fields = {
         "node.id": node.get("ID"),
         "node.hostname": description.get("Hostname"),

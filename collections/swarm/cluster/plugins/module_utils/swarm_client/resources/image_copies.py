@@ -7,8 +7,8 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from ..api.client import Client
 from ..api.errors import ClientError
 from ..api.polling import poll
-from ..rules.reasons import lacks_image
 from ..api.schema import HostImage, ImageSafety
+from ..rules.reasons import lacks_image
 from .service_values import image_name
 
 PATH = "/swarm-agent/v1/images"

@@ -8,11 +8,11 @@ from dataclasses import dataclass
 from ..api import caller
 from ..api.client import Client, join_path
 from ..api.errors import ClientError
-from ..api.schema import PreviewSettings
+from ..api.schema import PreviewSettings, PreviewSetupInfo
 from ..rules import levels
 from ..rules.preview_names import name_set
 from . import history, inputs
-from .previews import DEFAULTS, SETUPS, Setup, build_settings, find_setup, warn_of_queues
+from .previews import DEFAULTS, SETUPS, build_settings, find_setup, warn_of_queues
 from .stack_variables import Variables, read_variables
 from .volumes import require_release
 
@@ -40,7 +40,7 @@ def change_setup(client: Client, project: str, given: PreviewSettings, dry_run: 
     wanted = build_settings(DEFAULTS) | before | given
     if wanted.get("Isolated"):  # an older agent would ignore the setting
         require_release(client, levels.ISOLATED_PREVIEWS, "an isolated preview")
-    stored: Setup = client.call("POST", join_path(SETUPS, project), {"dry-run": dry_run}, wanted)
+    stored: PreviewSetupInfo = client.call("POST", join_path(SETUPS, project), {"dry-run": dry_run}, wanted)
     of_production = read_variables(client, project)
     known = {*of_production, *_list_deployed_variables(client, project)}
     missing = sorted(known - read_variables(client, name_set(project)).keys())
@@ -56,7 +56,7 @@ def _list_deployed_variables(client: Client, stack: str) -> list[str]:
     return [name for name in names if name.isidentifier() and not name.startswith("COMPOSE_")]
 
 
-def _advise_on_seed(project: str, stored: Setup) -> list[str]:
+def _advise_on_seed(project: str, stored: PreviewSetupInfo) -> list[str]:
     seed, keys = stored["Settings"]["Seed"], ", ".join(stored["Keys"]) or "none yet"
     if not seed:
         return []
@@ -73,7 +73,9 @@ def _advise_on_seed(project: str, stored: Setup) -> list[str]:
     return [readers, outside, *warn_of_queues(project, stored.get("SeedQueues", ()))]
 
 
-def _advise_on_variables(project: str, missing: list[str], of_production: Variables, stored: Setup) -> list[str]:
+def _advise_on_variables(
+    project: str, missing: list[str], of_production: Variables, stored: PreviewSetupInfo
+) -> list[str]:
     if not missing:
         return []
     command = f"swarm -p {name_set(project)} env set"

@@ -11,7 +11,7 @@ from ..api.client import Client, join_path
 from ..api.errors import ClientError
 from ..api.failover import write_once
 from ..api.polling import poll
-from ..api.schema import PreviewRequest, PreviewSettings, VolumeInfo
+from ..api.schema import PreviewInfo, PreviewRequest, PreviewSettings, PreviewSetupInfo, VolumeInfo
 from ..rules import levels
 from ..rules import preview_names as names
 from ..rules.values import SECOND, duration, size
@@ -19,37 +19,6 @@ from .volumes import require_release
 
 PATH, SETUPS = "/swarm-agent/v1/previews", "/swarm-agent/v1/preview-setups"
 DEFAULTS: Json = {"seed": "", "limit": 5, "lifetime": "7d", "memory": "1G", "certificates": 20, "allow": []}
-
-
-class Preview(TypedDict):
-    """A preview as the agent's api/previews.py describes it. The agent has no struct for this and the next class."""
-
-    Project: str
-    Branch: str
-    Stack: str
-    Host: str
-    URLs: list[str]
-    ExpiresAt: str
-    Seed: str
-    IsSeeded: bool
-    Seeded: dict[str, str]  # the time of each volume's backup
-    IsRemoved: bool
-    WaitsFor: dict[str, str]  # "up" or "down", by host
-    Health: str  # only in a list, like the next one
-    Problem: str
-    Errors: dict[str, str]  # only after a step of the seeding
-
-
-class Setup(TypedDict):
-    """A project's settings. A list has `Project` and `Previews`, and the answer to a change `Keys` and `Warnings`."""
-
-    Project: str
-    Previews: list[Preview]
-    Keys: list[str]
-    Warnings: list[str]
-    Settings: PreviewSettings
-    OriginalHosts: dict[str, str]
-    SeedQueues: list[str]
 
 
 class PreviewTarget(TypedDict):
@@ -79,17 +48,17 @@ def make_request(target: PreviewTarget, services: Iterable[Json]) -> PreviewRequ
     }
 
 
-def list_setups(client: Client) -> list[Setup]:
+def list_setups(client: Client) -> list[PreviewSetupInfo]:
     """Return each project's Settings and Previews."""
     return list(client.find(PATH) or ())  # an older agent has none
 
 
-def find_setup(client: Client, project: str) -> Setup | None:
+def find_setup(client: Client, project: str) -> PreviewSetupInfo | None:
     """Return a project's Settings and Previews, or None."""
     return next((it for it in list_setups(client) if it["Project"] == project), None)
 
 
-def require_setup(client: Client, project: str) -> Setup:
+def require_setup(client: Client, project: str) -> PreviewSetupInfo:
     """Return a project's Settings and Previews, or say why there are none."""
     require_release(client, levels.PREVIEWS, "a preview")
     if (setup := find_setup(client, project)) is None:
@@ -99,7 +68,7 @@ def require_setup(client: Client, project: str) -> Setup:
     return setup
 
 
-def find_preview(client: Client, stack: str) -> Preview | None:
+def find_preview(client: Client, stack: str) -> PreviewInfo | None:
     """Return the preview that has this stack, also while it is being removed."""
     return next((it for setup in list_setups(client) for it in setup["Previews"] if it["Stack"] == stack), None)
 
@@ -109,7 +78,7 @@ def omit_preview_volumes(client: Client, volumes: list[VolumeInfo]) -> list[Volu
     return [it for it in volumes if not (names.read_stack(it["Name"]) and find_preview(client, it.get("Stack", "")))]
 
 
-def select_preview(setup: Setup, branch: str) -> Preview | None:
+def select_preview(setup: PreviewSetupInfo, branch: str) -> PreviewInfo | None:
     """Return a branch's preview, or None. A stack or host name in its place must not pass for one that has gone."""
     by_stack = {it["Stack"]: it for it in setup["Previews"]}
     if found := by_stack.get(names.name_stack(setup["Project"], branch)):
@@ -120,7 +89,7 @@ def select_preview(setup: Setup, branch: str) -> Preview | None:
     return None
 
 
-def choose_target(setup: Setup, branch: str) -> PreviewTarget:
+def choose_target(setup: PreviewSetupInfo, branch: str) -> PreviewTarget:
     """Return the names and limits of a branch's preview. One that exists keeps its host name and seed."""
     project, settings = setup["Project"], setup["Settings"]
     stack = names.name_stack(project, branch)

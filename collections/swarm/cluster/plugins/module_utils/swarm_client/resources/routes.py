@@ -6,9 +6,9 @@ import time
 
 from ..api.answers import Json
 from ..api.client import Client
-from ..rules.route_labels import group_by_route
 from ..api.parts import labels_of
 from ..api.schema import Node, RouteList
+from ..rules.route_labels import group_by_route
 
 ROUTER_LABEL = "swarm.http.router"
 HOST_LABEL = "swarm.http.host"

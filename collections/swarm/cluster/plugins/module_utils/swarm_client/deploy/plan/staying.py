@@ -4,9 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from ...api.answers import Json
-from ...resources.service import IMAGE
-from ...api.parts import image_of
+from ...api.parts import image_of, labels_of
 from ...api.schema import KeptService, ServiceSpec
 from ...resources.stack_successors import list_common_data
 from ...rules.route_labels import only_adds_guards

@@ -10,7 +10,7 @@ from ...api.answers import Json
 from ...api.client import Client
 from ...api.errors import ClientError
 from ...api.objects import inspect_service, list_nodes, list_services, list_tasks
-from ...api.parts import answer_check_of, labels_of, node_state_of, update_state_of
+from ...api.parts import answer_check_of, labels_of, node_state_of, spec_of, update_state_of
 from ...api.polling import Tell, ignore
 from ...api.schema import Node, Service, ServiceSpec, Task
 from ...api.waits import explain_wait

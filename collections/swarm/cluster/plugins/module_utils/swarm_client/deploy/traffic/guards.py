@@ -8,11 +8,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from ...api.answers import Json
-from ...resources.routes import HOST_LABEL
 from ...api.parts import labels_of, spec_of
 from ...api.schema import Service, ServiceSpec
-from ...resources.routes import HOST_LABEL, split_label
+from ...resources.routes import HOST_LABEL
 from ...resources.stack_successors import is_in_the_way
 from ...rules import levels
 from ...rules.findings import Finding, Kind, Severity

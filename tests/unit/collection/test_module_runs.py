@@ -27,8 +27,9 @@ def test_a_run_returns_all_of_its_warnings_and_none_of_an_earlier_run(monkeypatc
 def test_a_module_for_hosts_without_an_agent_imports_no_new_names_of_python_3_11(name):
     """Preflight must say that a Python is too old, and the Docker Swarm to adopt may run on Ubuntu 22.04."""
     program = (
-        "import ansible.module_utils.basic, datetime, enum, http.client, typing;"
-        "del datetime.UTC, enum.StrEnum, typing.NotRequired;"
+        "import ansible.module_utils.basic, datetime, enum, http.client, sys, types, typing;"
+        "older = sys.modules['typing'] = types.ModuleType('typing'); vars(older).update(vars(typing));"  # it uses them
+        "del datetime.UTC, enum.StrEnum, older.NotRequired;"
         f"import ansible_collections.swarm.cluster.plugins.modules.{name}"
     )
     subprocess.run([sys.executable, "-c", program], check=True)

@@ -53,3 +53,9 @@ def test_a_colon_separates_only_in_composes_dialect_and_is_never_dropped_silentl
     assert shown == [warning] and warning.startswith("app.env:2: ") and "s3cret" not in warning
     with pytest.raises(ComposeError, match=r"app\.env:2: "):
         read_imported_values(data, "app.env", True, [])
+
+
+def test_each_reader_treats_trailing_spaces_as_the_releases_did(tmp_path):
+    data = b"A=one \r\n"
+    assert read_for_service(tmp_path, data)[0] == read_imported_values(data, "f", True, []) == {"A": "one"}
+    assert read_for_module(data) == {"A": "one "}

@@ -143,7 +143,7 @@ def read_env_file(data, path):
     from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.compose import nodes, variables
 
     findings = nodes.Findings()
-    found = variables.parse_env_file(data, path, {}, findings, raw=True)
+    found = variables.parse_env_file(data, path, {}, findings, raw=True, keeps_spaces=True)
     for warning in findings.warnings:
         Display().warning(warning)
     return found

@@ -37,7 +37,9 @@ def _read_values(data: bytes, file: str, raw: bool, warnings: list[str]) -> dict
         if name in found:
             warnings.append(f"{file}:{line}: {name} is set again, and the last value is used")
         place = f"{file}:{line}: {name}"
-        found[name] = template.replace("$$", "$") if raw else _expand_variables(place, template, found, findings)
+        found[name] = (
+            template.replace("$$", "$").rstrip() if raw else _expand_variables(place, template, found, findings)
+        )
     findings.stop_if_refused()
     warnings += findings.warnings
     return found

@@ -115,10 +115,12 @@ def parse_env_file(
     below: Mapping[str, str] | None = None,
     *,
     raw: bool = False,
+    keeps_spaces: bool = False,
 ) -> dict[str, str]:
     """Return the variables of an env file. Messages never quote a value.
 
-    A value may refer to `variables`, to earlier lines and to `below`, in this order."""
+    A value may refer to `variables`, to earlier lines and to `below`, in this order. A raw value loses its trailing
+    spaces unless `keeps_spaces`; either change of a deployed password would lock its user out."""
     found: dict[str, str] = {}
     known = ChainMap(dict(variables), found, dict(below or {}))
     for line, name, template in parse_entries(data, file, raw=raw):
@@ -134,7 +136,7 @@ def parse_env_file(
         except ValueError as error:
             findings.needs_variable |= isinstance(error, MissingVariable)
             raise ComposeError(f"{file}:{line}: {name}: {error}") from None
-        found[name] = value
+        found[name] = value.rstrip() if raw and not keeps_spaces else value
         findings.lacks_variable |= bool(unset)
         findings.warnings += [
             f"{file}:{line}: the variable {it} is not set and counts as empty; write $$ for a $" for it in unset
@@ -170,7 +172,7 @@ def _read_template(text: str, start: int, raw: bool) -> tuple[str, int]:
     if raw or quote not in _QUOTED:
         end = len(text) if (end := text.find("\n", start)) < 0 else end
         value = text[start:end]
-        return (value.replace("$", "$$") if raw else value.partition(" #")[0]).rstrip(), end
+        return value.replace("$", "$$") if raw else value.partition(" #")[0].rstrip(), end
     quoted = _QUOTED[quote].match(text, start)
     if quoted is None:
         raise ValueError(f"the closing {quote} is missing")

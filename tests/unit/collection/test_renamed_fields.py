@@ -18,7 +18,7 @@ RENAMES = [  # the agent's file, its struct, a field, its key, and a file that r
 def test_mypy_names_each_line_that_reads_a_renamed_field(tmp_path):
     for folder in ("agent/swarm_agent", "client/swarm_client"):
         shutil.copytree(ROOT / folder, tmp_path / folder, ignore=shutil.ignore_patterns("__pycache__", "static"))
-    for file in ("docs/client_types.py", "collections/mypy.ini", "collections/mypy_keys.py"):
+    for file in ("docs/client_types.py", "collections/mypy.ini", "tests/mypy_keys.py"):
         (tmp_path / file).parent.mkdir(exist_ok=True)
         shutil.copy(ROOT / file, tmp_path / file)
     for file, struct, field, _key, _reader in RENAMES:

@@ -176,7 +176,7 @@ def advise_data_restore(
     return lines
 
 
-def has_restored_data(history: list[Entry], volumes: Sequence[Json]) -> bool:
+def has_restored_data(history: list[Entry], volumes: Sequence[VolumeInfo]) -> bool:
     """Return whether a volume has got other data since the last backup that these deployments have made of it."""
     last = {it["Volume"]: it["Snapshot"].get("Generation") for entry in history for it in list_finished_backups(entry)}
     return any(0 < (last.get(it["Name"]) or 0) < it.get("DataGeneration", 0) for it in volumes)

@@ -190,3 +190,8 @@ def test_one_rollback_returns_once_the_data_is_restored(attempts):
     steps = Deploy(), Deploy(flaw=Flaw.DROP_AND_WORKER), FollowAdvice(), *attempts, RollBack()
     _, _, restore, *_, rollback = check(Project(worker=True, database=True, migration=True), *steps)
     assert "volume restore" in restore.line and rollback.code == 0
+
+
+def test_a_first_route_is_checked_again_after_its_backend_is_pruned():
+    _, release = check(Project(proxy=True), Deploy(only="web"), Deploy(flaw=Flaw.OLD_NAME))
+    assert release.code == 1 and "answered 502" in release.error

@@ -36,7 +36,7 @@ def announce_release(deployment: Deployment, release: Release, lock: Lock, recor
     restore = partial(deployment.takeover.restore_images, partial(_find_builder, deployment))
     if not options.uses_key:
         announce_images(deployment.services, plan)
-    check = site.begin_site_check(client, state, recorder.entry_id) if options.wait else None
+    check = site.begin_site_check(client, state, recorder.entry_id, plan) if options.wait else None
     rollout = Rollout(client, state, plan, applier, options, withdraws=True, restore_images=restore, site=check)
     recorder.is_whole = not state.services
     return rollout

@@ -16,6 +16,7 @@ from ...api.schema import SiteQuestion, SiteResult
 from ...resources import history
 from ...resources.routes import HOST_LABEL
 from ...rules import levels
+from ..changes import Plan
 from ..progress import FAILED, READY, WORKING, Status
 from ..state import State
 
@@ -69,9 +70,11 @@ class SiteCheck:
         return retry_request(ask, lambda error: error.kind in (Kind.ELECTION, Kind.LEADER_LOST), RETRY_SECONDS)
 
 
-def begin_site_check(client: Client, state: State, entry_id: str) -> SiteCheck | None:
+def begin_site_check(client: Client, state: State, entry_id: str, plan: Plan | None = None) -> SiteCheck | None:
     """Return the check with its baseline; None without a site or a history. Call this before the first change."""
     has_site = any(HOST_LABEL in labels_of(service) for service in state.services.values())
+    if plan and plan.removed_services:  # a first route passes its own check before they go
+        has_site = has_site or any(HOST_LABEL in labels_of(change.spec) for change in plan.services.values())
     if not has_site or not entry_id or state.level < levels.SITE_CHECKS:
         return None
     check = SiteCheck(client, entry_id)

@@ -40,6 +40,11 @@ class Process:
         return now() - self.started
 
     @property
+    def has_started(self):
+        """Whether it runs and listens. Without a health check, the cluster sees only that it runs."""
+        return self.is_up and self.age >= self.listens_after
+
+    @property
     def is_ready(self):
         """Whether its host would report it as running: a health check and a route both wait for the port."""
         is_awaited = self.task.spec.container.healthcheck is not None or HOST in self.task.service_labels

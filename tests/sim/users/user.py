@@ -83,7 +83,7 @@ class User:
         await asyncio.sleep(EXPIRY + 5 if any(it.struck for it in recent) else 8)
         for _second in range(LONGEST_UPDATE):
             is_updating = any(update_state(service) in ACTIVE for service in cluster.view.all(Service))
-            if not is_updating and all(it.is_up for it in cluster.programs.processes.values()):
+            if not is_updating and all(it.has_started for it in cluster.programs.processes.values()):
                 break
             await asyncio.sleep(1)
         result = await self.terminal.type("status --json", as_admin=True)

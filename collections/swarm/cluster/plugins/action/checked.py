@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from ansible_collections.swarm.cluster.plugins.plugin_utils.checked_action import CheckedAction
+from ..plugin_utils.checked_action import CheckedAction
 
 
 class ActionModule(CheckedAction):

@@ -14,11 +14,12 @@ from typing import Any
 
 from ansible.errors import AnsibleActionFail
 from ansible.module_utils.parsing.convert_bool import boolean
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.compose.env_import import read_imported_values
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.compose.nodes import ComposeError
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.compose.request import read_local_file
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.stack_variables import encode_option
-from ansible_collections.swarm.cluster.plugins.plugin_utils.declaring import Declaring
+
+from ..module_utils.swarm_client.compose.env_import import read_imported_values
+from ..module_utils.swarm_client.compose.nodes import ComposeError
+from ..module_utils.swarm_client.compose.request import read_local_file
+from ..module_utils.swarm_client.resources.stack_variables import encode_option
+from ..plugin_utils.declaring import Declaring
 
 
 class ActionModule(Declaring):

@@ -8,11 +8,12 @@ from __future__ import annotations
 from typing import Any
 
 from ansible.errors import AnsibleActionFail
-from ansible_collections.swarm.cluster.plugins.module_utils.adoption import describe_finding
-from ansible_collections.swarm.cluster.plugins.module_utils.adoption_file import assemble_file, rehearse_import
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.findings import Consent
-from ansible_collections.swarm.cluster.plugins.plugin_utils.checked_action import CheckedAction
-from ansible_collections.swarm.cluster.plugins.plugin_utils.export_files import encode_given, write_export
+
+from ..module_utils.adoption import describe_finding
+from ..module_utils.adoption_file import assemble_file, rehearse_import
+from ..module_utils.swarm_client.rules.findings import Consent
+from ..plugin_utils.checked_action import CheckedAction
+from ..plugin_utils.export_files import encode_given, write_export
 
 OPTIONS = {
     "dest": {"type": "path", "required": True},

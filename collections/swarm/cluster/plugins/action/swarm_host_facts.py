@@ -7,9 +7,10 @@ from __future__ import annotations
 
 from ansible.module_utils.parsing.convert_bool import boolean
 from ansible.utils.display import Display
-from ansible_collections.swarm.cluster.plugins.module_utils import system_needs, system_survey
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.answers import Json
-from ansible_collections.swarm.cluster.plugins.plugin_utils.checked_action import CheckedAction
+
+from ..module_utils import system_needs, system_survey
+from ..module_utils.swarm_client.api.answers import Json
+from ..plugin_utils.checked_action import CheckedAction
 
 
 class ActionModule(CheckedAction):

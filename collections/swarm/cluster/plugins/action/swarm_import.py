@@ -7,9 +7,9 @@ from __future__ import annotations
 
 from typing import Any
 
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.patch import read
-from ansible_collections.swarm.cluster.plugins.plugin_utils.declaring import Declaring
-from ansible_collections.swarm.cluster.plugins.plugin_utils.export_files import encode_given, read_export
+from ..module_utils.swarm_client.resources.patch import read
+from ..plugin_utils.declaring import Declaring
+from ..plugin_utils.export_files import encode_given, read_export
 
 
 class ActionModule(Declaring):

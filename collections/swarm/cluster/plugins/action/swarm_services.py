@@ -9,9 +9,10 @@ from collections.abc import Mapping
 from typing import Any
 
 from ansible.errors import AnsibleActionFail
-from ansible_collections.swarm.cluster.plugins.module_utils.declare_list import REFUSAL_OPTION
-from ansible_collections.swarm.cluster.plugins.plugin_utils.checked_action import read_documented_options
-from ansible_collections.swarm.cluster.plugins.plugin_utils.declaring import Declaring
+
+from ..module_utils.declare_list import REFUSAL_OPTION
+from ..plugin_utils.checked_action import read_documented_options
+from ..plugin_utils.declaring import Declaring
 
 ITEM_MODULE = "swarm_service"
 

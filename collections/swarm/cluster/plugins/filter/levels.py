@@ -11,7 +11,8 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from ansible.errors import AnsibleFilterError
-from ansible_collections.swarm.cluster.plugins.module_utils import feature_level
+
+from ..module_utils import feature_level
 
 
 def level_refusal(facts: Mapping[str, Mapping[str, Any]], agent: str) -> str:

@@ -9,13 +9,10 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 from ansible.errors import AnsibleFilterError
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.answers import Json
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations.absence import (
-    LABEL,
-    format_reboot_state,
-    has_begun,
-)
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.remedies import Action
+
+from ..module_utils.swarm_client.api.answers import Json
+from ..module_utils.swarm_client.operations.absence import LABEL, format_reboot_state, has_begun
+from ..module_utils.swarm_client.rules.remedies import Action
 
 
 def reboot_notes(nodes: Sequence[Json]) -> list[str]:

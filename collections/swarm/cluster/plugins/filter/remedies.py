@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.remedies import Action
+from ..module_utils.swarm_client.rules.remedies import Action
 
 
 def word_remedy(action: str, *arguments: object) -> str:

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.overlaps import report_overlaps
+from ..module_utils.swarm_client.rules.overlaps import report_overlaps
 
 
 def subnet_report(facts: Mapping[str, Mapping[str, Any]], pools: Sequence[str] = (), size: int = 0) -> dict[str, Any]:

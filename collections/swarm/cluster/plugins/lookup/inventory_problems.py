@@ -43,7 +43,8 @@ from typing import Any
 from ansible import constants, context
 from ansible.plugins.lookup import LookupBase, inventory_hostnames
 from ansible.utils.display import Display
-from ansible_collections.swarm.cluster.plugins.plugin_utils import run_scope
+
+from ..plugin_utils import run_scope
 
 
 class LookupModule(LookupBase):

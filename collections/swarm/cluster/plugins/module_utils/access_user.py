@@ -19,8 +19,8 @@ import shutil
 import stat
 from typing import Any
 
-from ansible_collections.swarm.cluster.plugins.module_utils import access_login, agent_python, selinux
-from ansible_collections.swarm.cluster.plugins.module_utils.files import write_atomically
+from . import access_login, agent_python, selinux
+from .files import write_atomically
 
 USER = "swarm-access"
 HOME = f"/var/lib/{USER}"

@@ -13,9 +13,9 @@ import time
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from ansible_collections.swarm.cluster.plugins.module_utils import wire
-from ansible_collections.swarm.cluster.plugins.module_utils.hostfacts import source_for
-from ansible_collections.swarm.cluster.plugins.module_utils.netcheck import datagram, parse
+from . import wire
+from .hostfacts import source_for
+from .netcheck import datagram, parse
 
 _EVERY = 0.25  # seconds between two rounds of probes
 

@@ -15,23 +15,12 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 from pathlib import PurePosixPath
 
-from ansible_collections.swarm.cluster.plugins.module_utils.adoption import list_tasks
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.answers import Json
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.parts import (
-    constraints_of,
-    container_of,
-    labels_of,
-    replicas_of,
-    volume_options_of,
-)
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.schema import (
-    Driver,
-    Mount,
-    Node,
-    ServiceSpec,
-)
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.constraints import meets_constraints
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.findings import Finding, Kind, Severity
+from .adoption import list_tasks
+from .swarm_client.api.answers import Json
+from .swarm_client.api.parts import constraints_of, container_of, labels_of, replicas_of, volume_options_of
+from .swarm_client.api.schema import Driver, Mount, Node, ServiceSpec
+from .swarm_client.resources.constraints import meets_constraints
+from .swarm_client.rules.findings import Finding, Kind, Severity
 
 DATA = Kind("import-data", Severity.CONSENT, "a volume or a folder", "A task could start on empty or older data.")
 ANONYMOUS = Kind("import-anonymous", Severity.CONSENT, "SERVICE:FOLDER", "An anonymous volume's files stay behind.")

@@ -15,13 +15,13 @@ import json
 from collections.abc import Mapping
 from pathlib import Path
 
-from ansible_collections.swarm.cluster.plugins.module_utils.adoption_data import Target
-from ansible_collections.swarm.cluster.plugins.module_utils.adoption_plan import check_secrets, plan_import
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.answers import Json
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import Client
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.schema import Node
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.patch import read
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.findings import Finding, Kind, Severity
+from .adoption_data import Target
+from .adoption_plan import check_secrets, plan_import
+from .swarm_client.api.answers import Json
+from .swarm_client.api.client import Client
+from .swarm_client.api.schema import Node
+from .swarm_client.resources.patch import read
+from .swarm_client.rules.findings import Finding, Kind, Severity
 
 FORMAT = 1
 TASK_LABEL = "com.docker.swarm.task.id"

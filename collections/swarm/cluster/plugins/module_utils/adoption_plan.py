@@ -12,30 +12,13 @@ import copy
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, replace
 
-from ansible_collections.swarm.cluster.plugins.module_utils.adoption import PIN
-from ansible_collections.swarm.cluster.plugins.module_utils.adoption_data import (
-    Target,
-    Use,
-    list_own_tasks,
-    list_uses,
-    locate_use,
-    plan_data,
-)
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.answers import Json
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.parts import (
-    constraints_of,
-    labels_of,
-    placement_of,
-    replicas_of,
-    restart_policy_of,
-)
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.schema import (
-    Node,
-    ServiceMode,
-    ServiceSpec,
-)
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.constraints import parse_constraints
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.findings import Finding, Kind, Severity
+from .adoption import PIN
+from .adoption_data import Target, Use, list_own_tasks, list_uses, locate_use, plan_data
+from .swarm_client.api.answers import Json
+from .swarm_client.api.parts import constraints_of, labels_of, placement_of, replicas_of, restart_policy_of
+from .swarm_client.api.schema import Node, ServiceMode, ServiceSpec
+from .swarm_client.rules.constraints import parse_constraints
+from .swarm_client.rules.findings import Finding, Kind, Severity
 
 LABELS = Kind("import-labels", Severity.CONSENT, "a former hostname", "A node's labels are not imported.")
 PLACEMENT = Kind("import-placement", Severity.CONSENT, "a service", "No node meets a service's constraints.")

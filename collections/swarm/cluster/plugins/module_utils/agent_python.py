@@ -15,7 +15,7 @@ import shlex
 import subprocess
 import sys
 
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.hosts import NO_PYTHON
+from .swarm_client.rules.hosts import NO_PYTHON
 
 HOME = "/opt/swarm-agent"
 OWN = f"{sys.version_info.major}.{sys.version_info.minor}"

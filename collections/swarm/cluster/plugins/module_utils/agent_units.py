@@ -19,8 +19,8 @@ import re
 import shlex
 from typing import Any
 
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.hosts import NO_PYTHON
-from ansible_collections.swarm.cluster.plugins.module_utils.systemd import Unit
+from .swarm_client.rules.hosts import NO_PYTHON
+from .systemd import Unit
 
 SERVICE = "swarm-agent.service"
 SOCKET_UNIT = "swarm-agent.socket"

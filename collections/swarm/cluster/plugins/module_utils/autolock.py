@@ -10,8 +10,8 @@ from __future__ import annotations
 
 import os
 
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import Client
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
+from .swarm_client.api.client import Client
+from .swarm_client.api.errors import ClientError
 
 LOCKED_BLOCK = b"-----BEGIN LOCKED KEY-----"
 KEY_PREFIX = "SWMKEY-1-"

@@ -10,8 +10,8 @@ import os
 from collections.abc import Sequence
 from typing import Any, NamedTuple
 
-from ansible_collections.swarm.cluster.plugins.module_utils import hostfacts
-from ansible_collections.swarm.cluster.plugins.module_utils.packages import BUILDX, Packages
+from . import hostfacts
+from .packages import BUILDX, Packages
 
 
 class Tool(NamedTuple):

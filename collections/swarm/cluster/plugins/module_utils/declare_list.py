@@ -12,9 +12,10 @@ from typing import Any
 
 from ansible.module_utils.common.arg_spec import ArgumentSpecValidator
 from ansible.module_utils.errors import UnsupportedError
-from ansible_collections.swarm.cluster.plugins.module_utils.declare import perform
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_module import SwarmModule
+
+from .declare import perform
+from .swarm_client.api.client import CONNECTION_SPEC
+from .swarm_module import SwarmModule
 
 REFUSAL_OPTION = "_swarm_refusal"
 """The key of an item in which the action plugin says why it has refused the item."""

@@ -11,9 +11,9 @@ import re
 from pathlib import Path
 from typing import Any
 
-from ansible_collections.swarm.cluster.plugins.module_utils import engineconfig
-from ansible_collections.swarm.cluster.plugins.module_utils.files import write_atomically
-from ansible_collections.swarm.cluster.plugins.module_utils.hidden_diff import HIDDEN, hide_logins
+from . import engineconfig
+from .files import write_atomically
+from .hidden_diff import HIDDEN, hide_logins
 
 Options = dict[str, Any]
 

@@ -11,7 +11,7 @@ import shlex
 from collections.abc import Sequence
 from typing import Any
 
-from ansible_collections.swarm.cluster.plugins.module_utils.hostfacts import contents
+from .hostfacts import contents
 
 PROPERTIES = "--property=MainPID,ExecStart,Environment,EnvironmentFiles"
 _NAMES = ("data-root", "storage-driver", "userns-remap", "containerd-namespace", "feature")

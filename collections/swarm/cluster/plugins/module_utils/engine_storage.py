@@ -13,7 +13,7 @@ import os
 from collections.abc import Iterable, Mapping
 from typing import Any
 
-from ansible_collections.swarm.cluster.plugins.module_utils.supported import number
+from .supported import number
 
 DEFAULT_ROOT = "/var/lib/docker"
 SNAPSHOTTER = "containerd-snapshotter"

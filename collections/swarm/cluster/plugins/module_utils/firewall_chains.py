@@ -13,7 +13,7 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import NamedTuple
 
-from ansible_collections.swarm.cluster.plugins.module_utils.hostfacts import run
+from .hostfacts import run
 
 _OF_OTHERS = ("SWARM-", "DOCKER", "ufw-", "INPUT_ZONES")  # chains of iptables: the agent, the engine, ufw, firewalld
 _IPTABLES_NOISE = re.compile(

@@ -15,8 +15,8 @@ import shutil
 from collections.abc import Callable
 from typing import Any
 
-from ansible_collections.swarm.cluster.plugins.module_utils.firewall_wishes import Wishes
-from ansible_collections.swarm.cluster.plugins.module_utils.hostfacts import run
+from .firewall_wishes import Wishes
+from .hostfacts import run
 
 Rules = dict[str, list[str]]
 """Rich rules by zone. In the list of ours, the zone has its scope before it, as in "runtime public"."""

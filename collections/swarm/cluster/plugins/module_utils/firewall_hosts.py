@@ -13,18 +13,11 @@ import os
 from collections.abc import Collection, Mapping
 from typing import Any
 
-from ansible_collections.swarm.cluster.plugins.module_utils import (
-    firewall_chains,
-    firewall_firewalld,
-    firewall_order,
-    firewall_script,
-    firewall_ufw,
-    hostfacts,
-)
-from ansible_collections.swarm.cluster.plugins.module_utils.files import write_atomically
-from ansible_collections.swarm.cluster.plugins.module_utils.firewall_chains import NftChain
-from ansible_collections.swarm.cluster.plugins.module_utils.firewall_wishes import NOTHING, Wishes, merged_hosts
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.remedies import Action
+from . import firewall_chains, firewall_firewalld, firewall_order, firewall_script, firewall_ufw, hostfacts
+from .files import write_atomically
+from .firewall_chains import NftChain
+from .firewall_wishes import NOTHING, Wishes, merged_hosts
+from .swarm_client.rules.remedies import Action
 
 RECORD_FILE = "/etc/swarm-agent/firewall.json"
 

@@ -13,9 +13,9 @@ from __future__ import annotations
 import os
 from typing import Any
 
-from ansible_collections.swarm.cluster.plugins.module_utils.files import write_atomically
-from ansible_collections.swarm.cluster.plugins.module_utils.hostfacts import contents
-from ansible_collections.swarm.cluster.plugins.module_utils.systemd import Unit
+from .files import write_atomically
+from .hostfacts import contents
+from .systemd import Unit
 
 DROP_IN = "/etc/systemd/system/docker.service.d/swarm-firewalld.conf"
 _WAIT = "while systemctl --quiet is-active firewalld && ! firewall-cmd --quiet --state; do sleep 1; done"

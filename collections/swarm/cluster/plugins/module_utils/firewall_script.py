@@ -18,13 +18,13 @@ import shlex
 from collections.abc import Sequence
 from typing import Any
 
-from ansible_collections.swarm.cluster.plugins.module_utils import firewall_chains
-from ansible_collections.swarm.cluster.plugins.module_utils.files import write_atomically
-from ansible_collections.swarm.cluster.plugins.module_utils.firewall_chains import NftChain
-from ansible_collections.swarm.cluster.plugins.module_utils.firewall_wishes import Wishes
-from ansible_collections.swarm.cluster.plugins.module_utils.hostfacts import DNS_PORT, contents
-from ansible_collections.swarm.cluster.plugins.module_utils.router_firewall import lists_port
-from ansible_collections.swarm.cluster.plugins.module_utils.systemd import Unit
+from . import firewall_chains
+from .files import write_atomically
+from .firewall_chains import NftChain
+from .firewall_wishes import Wishes
+from .hostfacts import DNS_PORT, contents
+from .router_firewall import lists_port
+from .systemd import Unit
 
 SERVICE = "swarm-firewall.service"
 UNIT_FILE = f"/etc/systemd/system/{SERVICE}"

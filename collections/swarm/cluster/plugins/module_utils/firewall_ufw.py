@@ -9,8 +9,8 @@ import re
 import shutil
 from typing import Any, NamedTuple
 
-from ansible_collections.swarm.cluster.plugins.module_utils.firewall_wishes import COMMENT, Wishes
-from ansible_collections.swarm.cluster.plugins.module_utils.hostfacts import contents
+from .firewall_wishes import COMMENT, Wishes
+from .hostfacts import contents
 
 FOLDER = "/etc/ufw"
 _RULE = re.compile(r"^### tuple ### \w+ (tcp|udp) ([\d,]+) 0\.0\.0\.0/0 (\S+) (\S+) in(?: comment=(\w*))?$", re.M)

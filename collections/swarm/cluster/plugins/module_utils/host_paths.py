@@ -10,12 +10,12 @@ import json
 import os
 import re
 
-from ansible_collections.swarm.cluster.plugins.module_utils import firewall_hosts, hostfacts
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.answers import Json
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import SOCKET, Client
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.cluster import node_summary
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules import address_choice
+from . import firewall_hosts, hostfacts
+from .swarm_client.api.answers import Json
+from .swarm_client.api.client import SOCKET, Client
+from .swarm_client.api.errors import ClientError
+from .swarm_client.resources.cluster import node_summary
+from .swarm_client.rules import address_choice
 
 _CONFIG = "/etc/swarm-agent/agent.toml"
 _TUNNELS = ("wireguard", "tun", "ipip", "gre", "dummy")

@@ -20,20 +20,12 @@ import struct
 from collections.abc import Collection, Iterable
 from dataclasses import astuple, dataclass, replace
 
-from ansible_collections.swarm.cluster.plugins.module_utils import hostfacts
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import Client
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.schema import (
-    Node,
-    NodeDescription,
-    Platform,
-    Service,
-)
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.publications import (
-    Publication,
-    list_ingress_ports,
-)
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.survey import Port
+from . import hostfacts
+from .swarm_client.api.client import Client
+from .swarm_client.api.errors import ClientError
+from .swarm_client.api.schema import Node, NodeDescription, Platform, Service
+from .swarm_client.resources.publications import Publication, list_ingress_ports
+from .swarm_client.resources.survey import Port
 
 _OF_THE_CLUSTER = ("swarm-agent", hostfacts.ROUTER)  # the data plane leaves their ports alone
 _CONSENT = re.compile(r"port:\d+(/tcp|/udp)?")

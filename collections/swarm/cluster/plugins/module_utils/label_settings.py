@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from typing import Any, NamedTuple
 
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.answers import Json
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.patch import Plan
+from .swarm_client.api.answers import Json
+from .swarm_client.resources.patch import Plan
 
 SECRETS = {
     "acme_eab_key": "swarm.http.acme.eab_secret",

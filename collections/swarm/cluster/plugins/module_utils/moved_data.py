@@ -14,7 +14,7 @@ import os
 import shlex
 from pathlib import Path
 
-from ansible_collections.swarm.cluster.plugins.module_utils.own_files import ORIGINALS
+from .own_files import ORIGINALS
 
 
 def explain_refusal(state_dir: str) -> str:

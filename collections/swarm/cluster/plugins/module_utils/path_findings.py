@@ -9,14 +9,11 @@ import itertools
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
-from ansible_collections.swarm.cluster.plugins.module_utils import netcheck
-from ansible_collections.swarm.cluster.plugins.module_utils.firewall_ufw import Rule
-from ansible_collections.swarm.cluster.plugins.module_utils.firewall_wishes import ports_by_protocol
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.answers import Json
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.address_choice import (
-    is_behind_nat,
-    is_public,
-)
+from . import netcheck
+from .firewall_ufw import Rule
+from .firewall_wishes import ports_by_protocol
+from .swarm_client.api.answers import Json
+from .swarm_client.rules.address_choice import is_behind_nat, is_public
 
 Ports = Mapping[str, str]
 """Ports by protocol, such as 2377,7946 for tcp."""

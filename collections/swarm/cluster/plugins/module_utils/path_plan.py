@@ -13,15 +13,11 @@ from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 
 from ansible.module_utils.parsing.convert_bool import boolean
-from ansible_collections.swarm.cluster.plugins.module_utils.netcheck import ports_with
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.answers import Json
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations.encryption import (
-    choose_initial_setting,
-)
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.address_choice import (
-    choose_reachable_addresses,
-    is_address,
-)
+
+from .netcheck import ports_with
+from .swarm_client.api.answers import Json
+from .swarm_client.operations.encryption import choose_initial_setting
+from .swarm_client.rules.address_choice import choose_reachable_addresses, is_address
 
 Facts = Mapping[str, Json]
 

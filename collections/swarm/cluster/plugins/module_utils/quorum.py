@@ -10,19 +10,16 @@ import os
 import time
 from collections.abc import Callable, Sequence
 
-from ansible_collections.swarm.cluster.plugins.module_utils import autolock
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.answers import Json
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import Client
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError, Unreachable
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.objects import list_nodes
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.polling import poll
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.schema import QuorumReport
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.cluster import (
-    node_summary,
-    read_membership,
-)
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.typed_cluster import update_node
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.remedies import Action, advise_verb
+from . import autolock
+from .swarm_client.api.answers import Json
+from .swarm_client.api.client import Client
+from .swarm_client.api.errors import ClientError, Unreachable
+from .swarm_client.api.objects import list_nodes
+from .swarm_client.api.polling import poll
+from .swarm_client.api.schema import QuorumReport
+from .swarm_client.resources.cluster import node_summary, read_membership
+from .swarm_client.resources.typed_cluster import update_node
+from .swarm_client.rules.remedies import Action, advise_verb
 
 PATH = "/swarm-agent/v1/quorum"
 POLL = 0.5  # seconds

@@ -12,8 +12,8 @@ import sys
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.polling import poll
+from .swarm_client.api.errors import ClientError
+from .swarm_client.api.polling import poll
 
 FINISH = 3  # the most seconds for which new connections to the floating address wait for the open ones
 _ESTABLISHED, _SYN_RECEIVED = "01", "03"  # in /proc/net/tcp

@@ -14,41 +14,20 @@ import time
 from collections.abc import Iterator, Sequence
 from typing import Any
 
-from ansible_collections.swarm.cluster.plugins.module_utils import restore_signs
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.answers import Json
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import Client
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import (
-    ApiError,
-    ClientError,
-    Unreachable,
-)
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.objects import inspect_node, list_nodes
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.reading import Access
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations import restore_plan
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations.restore_plan import (
-    LABEL,
-    PAUSED,
-    RESUMED,
-    Progress,
-)
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources import volumes
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.backup_jobs import (
-    STATE,
-    JobFailed,
-    Jobs,
-)
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.backup_lists import read_time
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.cluster import (
-    node_summary,
-    read_labels,
-    read_membership,
-    set_labels,
-)
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.backup_choice import read_id
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.remedies import (
-    DISASTERS_PAGE,
-    advise_verb,
-)
+from . import restore_signs
+from .swarm_client.api.answers import Json
+from .swarm_client.api.client import Client
+from .swarm_client.api.errors import ApiError, ClientError, Unreachable
+from .swarm_client.api.objects import inspect_node, list_nodes
+from .swarm_client.api.reading import Access
+from .swarm_client.operations import restore_plan
+from .swarm_client.operations.restore_plan import LABEL, PAUSED, RESUMED, Progress
+from .swarm_client.resources import volumes
+from .swarm_client.resources.backup_jobs import STATE, JobFailed, Jobs
+from .swarm_client.resources.backup_lists import read_time
+from .swarm_client.resources.cluster import node_summary, read_labels, read_membership, set_labels
+from .swarm_client.rules.backup_choice import read_id
+from .swarm_client.rules.remedies import DISASTERS_PAGE, advise_verb
 
 OFFSITE = "/swarm-agent/v1/offsite"
 # restic's errors are worded for a running cluster, which has these things in secrets.

@@ -15,11 +15,7 @@ import ssl
 from collections.abc import Collection
 from concurrent.futures import ThreadPoolExecutor
 
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.schema import (
-    SavedContents,
-    SavedHost,
-    SavedName,
-)
+from .swarm_client.api.schema import SavedContents, SavedHost, SavedName
 
 HTTPS = 443
 _TIMEOUT = 8.0  # seconds

@@ -17,19 +17,14 @@ import struct
 import time
 from typing import Any
 
-from ansible_collections.swarm.cluster.plugins.module_utils import hostfacts, router_firewall, selinux
-from ansible_collections.swarm.cluster.plugins.module_utils.files import write_atomically
-from ansible_collections.swarm.cluster.plugins.module_utils.preflight import finding
-from ansible_collections.swarm.cluster.plugins.module_utils.router_host import install_daemon
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.answers import Json
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules import router_vrrp
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.router_vrrp import (
-    FOLDER,
-    PROGRAM,
-    SERVICE,
-    UNIT_FILE,
-)
-from ansible_collections.swarm.cluster.plugins.module_utils.systemd import Unit
+from . import hostfacts, router_firewall, selinux
+from .files import write_atomically
+from .preflight import finding
+from .router_host import install_daemon
+from .swarm_client.api.answers import Json
+from .swarm_client.rules import router_vrrp
+from .swarm_client.rules.router_vrrp import FOLDER, PROGRAM, SERVICE, UNIT_FILE
+from .systemd import Unit
 
 PROBE_SECONDS = 0.5
 _ARP, _IPV4, _ETHERNET, _REQUEST = 0x0806, 0x0800, 1, 1

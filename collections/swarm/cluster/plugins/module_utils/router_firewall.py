@@ -14,8 +14,8 @@ import os
 import re
 from typing import Any
 
-from ansible_collections.swarm.cluster.plugins.module_utils.files import write_atomically
-from ansible_collections.swarm.cluster.plugins.module_utils.hostfacts import contents
+from .files import write_atomically
+from .hostfacts import contents
 
 PORTS = {80: "http", 443: "https"}
 UNDO_FILE = "/etc/swarm-agent/router-firewall.json"

@@ -14,17 +14,17 @@ import re
 import shutil
 from typing import Any
 
-from ansible_collections.swarm.cluster.plugins.module_utils import hostfacts, router_firewall, selinux
-from ansible_collections.swarm.cluster.plugins.module_utils.files import write_atomically
-from ansible_collections.swarm.cluster.plugins.module_utils.packages import Packages
-from ansible_collections.swarm.cluster.plugins.module_utils.preflight import finding
-from ansible_collections.swarm.cluster.plugins.module_utils.supported import OLDEST_HAPROXY, too_old
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.answers import Json
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import Client
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules import levels
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.remedies import Action
-from ansible_collections.swarm.cluster.plugins.module_utils.systemd import Unit
+from . import hostfacts, router_firewall, selinux
+from .files import write_atomically
+from .packages import Packages
+from .preflight import finding
+from .supported import OLDEST_HAPROXY, too_old
+from .swarm_client.api.answers import Json
+from .swarm_client.api.client import Client
+from .swarm_client.api.errors import ClientError
+from .swarm_client.rules import levels
+from .swarm_client.rules.remedies import Action
+from .systemd import Unit
 
 SERVICE = f"{hostfacts.ROUTER}.service"
 UNIT_FILE = f"/etc/systemd/system/{SERVICE}"

@@ -7,38 +7,22 @@ from __future__ import annotations
 
 from typing import Any, cast
 
-from ansible_collections.swarm.cluster.plugins.module_utils.declare import Declaration
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api import schema
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.answers import Json
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.parts import (
-    container_of,
-    image_of,
-    spec_of,
-    template_of,
-    update_state_of,
-)
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.schema import ListedRun, ServiceSpec
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources import jobs
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.fields import argument_spec
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.patch import differences, read
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.predictions import (
-    REFUSED_NOW,
-    predict_refusals,
-)
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.registry_logins import (
-    REGISTRY_SPEC,
-    LoginOptions,
-)
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.service import (
-    RESOLVE,
-    Services,
-    force,
-)
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.service_table import FIELDS, OPTIONS
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.stack import PAUSED
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.label_rules import Place
+from .declare import Declaration
+from .swarm_client.api import schema
+from .swarm_client.api.answers import Json
+from .swarm_client.api.client import CONNECTION_SPEC
+from .swarm_client.api.errors import ClientError
+from .swarm_client.api.parts import container_of, image_of, spec_of, template_of, update_state_of
+from .swarm_client.api.schema import ListedRun, ServiceSpec
+from .swarm_client.resources import jobs
+from .swarm_client.resources.fields import argument_spec
+from .swarm_client.resources.patch import differences, read
+from .swarm_client.resources.predictions import REFUSED_NOW, predict_refusals
+from .swarm_client.resources.registry_logins import REGISTRY_SPEC, LoginOptions
+from .swarm_client.resources.service import RESOLVE, Services, force
+from .swarm_client.resources.service_table import FIELDS, OPTIONS
+from .swarm_client.resources.stack import PAUSED
+from .swarm_client.rules.label_rules import Place
 
 STATES = ("present", "absent", "scaled", "restarted", "rolled_back", "executed")
 SERVICE_SPEC = {

@@ -10,60 +10,36 @@ import os
 from dataclasses import replace
 from typing import Any
 
-from ansible_collections.swarm.cluster.plugins.module_utils.declare import Declaration
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.answers import Json, parse_answer
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.cli_version import pin_api_version
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import Client
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError, Kind
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.parts import update_state_of
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.patient_client import PatientClient
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.schema import PreviewSetupInfo
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy import changes
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.checks.variables import hide_diff_values
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.data.folder_reading import (
-    find_folder_base,
-)
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.data.project_folders import (
-    DATA,
-    MERGED,
-    format_folder,
-)
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.deployment import Deployment
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.desired import (
-    LOCAL,
-    Desired,
-    assemble_options,
-)
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.image import build_script
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.image.build_host import open_host_socket
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.image.images import (
-    BUILD_ENVIRONMENT,
-    BuildFailed,
-)
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.image.uploading import (
-    count_present_layers,
-    upload_image,
-)
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.plan.selection import select_services
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.progress import Status
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.reading import recall_folders
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.run import deploy, plan_dry_run
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.stack_files import remove_stack
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources import previews
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.blobs import (
-    own_labels,
-    shown_content,
-    shown_stored,
-)
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.origins import Origin
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.registry_logins import LoginOptions
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.stack_variables import (
-    VariablesChanged,
-    encode_option,
-    read_variables,
-)
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.findings import Consent
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.preview_names import name_set, name_stack
+from .declare import Declaration
+from .swarm_client.api.answers import Json, parse_answer
+from .swarm_client.api.cli_version import pin_api_version
+from .swarm_client.api.client import Client
+from .swarm_client.api.errors import ClientError, Kind
+from .swarm_client.api.parts import update_state_of
+from .swarm_client.api.patient_client import PatientClient
+from .swarm_client.api.schema import PreviewSetupInfo
+from .swarm_client.deploy import changes
+from .swarm_client.deploy.checks.variables import hide_diff_values
+from .swarm_client.deploy.data.folder_reading import find_folder_base
+from .swarm_client.deploy.data.project_folders import DATA, MERGED, format_folder
+from .swarm_client.deploy.deployment import Deployment
+from .swarm_client.deploy.desired import LOCAL, Desired, assemble_options
+from .swarm_client.deploy.image import build_script
+from .swarm_client.deploy.image.build_host import open_host_socket
+from .swarm_client.deploy.image.images import BUILD_ENVIRONMENT, BuildFailed
+from .swarm_client.deploy.image.uploading import count_present_layers, upload_image
+from .swarm_client.deploy.plan.selection import select_services
+from .swarm_client.deploy.progress import Status
+from .swarm_client.deploy.reading import recall_folders
+from .swarm_client.deploy.run import deploy, plan_dry_run
+from .swarm_client.deploy.stack_files import remove_stack
+from .swarm_client.resources import previews
+from .swarm_client.resources.blobs import own_labels, shown_content, shown_stored
+from .swarm_client.resources.origins import Origin
+from .swarm_client.resources.registry_logins import LoginOptions
+from .swarm_client.resources.stack_variables import VariablesChanged, encode_option, read_variables
+from .swarm_client.rules.findings import Consent
+from .swarm_client.rules.preview_names import name_set, name_stack
 
 BUILD_LINES = 30
 _REPEATS = {

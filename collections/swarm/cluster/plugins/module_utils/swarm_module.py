@@ -12,7 +12,8 @@ from __future__ import annotations
 from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible_collections.swarm.cluster.plugins.module_utils.hidden_diff import HIDDEN_OPTION, SHORTEST, hide_diff
+
+from .hidden_diff import HIDDEN_OPTION, SHORTEST, hide_diff
 
 SHOWN_OPTIONS = ("name", "stack", "node", "state")
 UNMISTAKABLE = 16

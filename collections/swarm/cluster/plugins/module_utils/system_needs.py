@@ -9,19 +9,11 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
-from ansible_collections.swarm.cluster.plugins.module_utils import system_survey
-from ansible_collections.swarm.cluster.plugins.module_utils.packages import ENGINE_PACKAGES, engine_choices
-from ansible_collections.swarm.cluster.plugins.module_utils.preflight import finding
-from ansible_collections.swarm.cluster.plugins.module_utils.supported import (
-    OLDEST_HAPROXY,
-    OLDEST_RESTIC,
-    OLDEST_UBUNTU,
-    PYTHONS,
-    number,
-    too_old,
-    usable_distributions,
-)
-from ansible_collections.swarm.cluster.plugins.module_utils.system_survey import Offers, Shell, System
+from . import system_survey
+from .packages import ENGINE_PACKAGES, engine_choices
+from .preflight import finding
+from .supported import OLDEST_HAPROXY, OLDEST_RESTIC, OLDEST_UBUNTU, PYTHONS, number, too_old, usable_distributions
+from .system_survey import Offers, Shell, System
 
 Finding = dict[str, Any]
 _FAMILIES = {"apt": "debian", "dnf": "rhel"}

@@ -14,9 +14,9 @@ import shlex
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, NamedTuple
 
-from ansible_collections.swarm.cluster.plugins.module_utils.hostfacts import AGENT
-from ansible_collections.swarm.cluster.plugins.module_utils.packages import upstream
-from ansible_collections.swarm.cluster.plugins.module_utils.supported import PYTHONS
+from .hostfacts import AGENT
+from .packages import upstream
+from .supported import PYTHONS
 
 Shell = Callable[[str], tuple[int, str]]
 """Runs a script on the host. Returns its exit code, and its output with its errors."""

@@ -14,7 +14,7 @@ import socket
 import struct
 from collections.abc import Iterator, Sequence
 
-from ansible_collections.swarm.cluster.plugins.module_utils.netcheck import MAGIC, PROBE_VNI
+from .netcheck import MAGIC, PROBE_VNI
 
 _ETH_P_IP, _SO_ATTACH_FILTER = 0x0800, 26
 _SYN, _SYN_AND_ACK = 0x02, 0x12

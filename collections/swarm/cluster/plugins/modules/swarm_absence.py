@@ -97,19 +97,13 @@ floating_address:
 import time
 from typing import Any
 
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC, Client
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.data.folder_reading import (
-    describe_drain_losses,
-)
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations.absence import (
-    COSTS,
-    Absence,
-    has_begun,
-)
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.routes import ROUTER_LABEL
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.remedies import Action
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_module import SwarmModule
+from ..module_utils.swarm_client.api.client import CONNECTION_SPEC, Client
+from ..module_utils.swarm_client.api.errors import ClientError
+from ..module_utils.swarm_client.deploy.data.folder_reading import describe_drain_losses
+from ..module_utils.swarm_client.operations.absence import COSTS, Absence, has_begun
+from ..module_utils.swarm_client.resources.routes import ROUTER_LABEL
+from ..module_utils.swarm_client.rules.remedies import Action
+from ..module_utils.swarm_module import SwarmModule
 
 
 def check(client: Client, absence: Absence, params: dict[str, Any]) -> dict[str, Any]:

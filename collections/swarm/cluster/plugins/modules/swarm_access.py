@@ -112,15 +112,12 @@ managers:
 import time
 from typing import Any
 
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC, Client
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import (
-    ClientError,
-    Kind,
-)
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.failover import retry_races
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations import access
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.typed_times import parse_expiry
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_module import SwarmModule
+from ..module_utils.swarm_client.api.client import CONNECTION_SPEC, Client
+from ..module_utils.swarm_client.api.errors import ClientError, Kind
+from ..module_utils.swarm_client.api.failover import retry_races
+from ..module_utils.swarm_client.operations import access
+from ..module_utils.swarm_client.rules.typed_times import parse_expiry
+from ..module_utils.swarm_module import SwarmModule
 
 
 def diff_of(before: dict[str, Any] | None, after: dict[str, Any] | None) -> dict[str, Any]:

@@ -46,10 +46,10 @@ access_keys:
       UpdatedAt: "2030-01-31T12:00:00.000000000Z"
 """
 
-from ansible_collections.swarm.cluster.plugins.module_utils.info_module import read_or_fail
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations.access import list_keys
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_module import SwarmModule
+from ..module_utils.info_module import read_or_fail
+from ..module_utils.swarm_client.api.client import CONNECTION_SPEC
+from ..module_utils.swarm_client.operations.access import list_keys
+from ..module_utils.swarm_module import SwarmModule
 
 
 def main() -> None:

@@ -86,10 +86,10 @@ freed:
 from collections.abc import Mapping
 from typing import Any
 
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC, Client
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations import disks
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_module import SwarmModule
+from ..module_utils.swarm_client.api.client import CONNECTION_SPEC, Client
+from ..module_utils.swarm_client.api.errors import ClientError
+from ..module_utils.swarm_client.operations import disks
+from ..module_utils.swarm_module import SwarmModule
 
 OPTIONS = {
     "state": {"type": "str", "choices": ["pruned", "released"], "required": True},

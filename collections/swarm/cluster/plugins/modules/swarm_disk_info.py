@@ -62,10 +62,10 @@ errors:
 
 from typing import Any
 
-from ansible_collections.swarm.cluster.plugins.module_utils.info_module import read_or_fail
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations import disks
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_module import SwarmModule
+from ..module_utils.info_module import read_or_fail
+from ..module_utils.swarm_client.api.client import CONNECTION_SPEC
+from ..module_utils.swarm_client.operations import disks
+from ..module_utils.swarm_module import SwarmModule
 
 FIELDS = ("paths", "size", "used", "free", "inodes", "free_inodes", "reserve", "full_reserve")
 

@@ -121,16 +121,13 @@ actions:
   sample: [added variable DB_PASSWORD]
 """
 
-from ansible_collections.swarm.cluster.plugins.module_utils.declare import Declaration, run_and_exit
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.checks.variables import (
-    HIDDEN,
-    HIDDEN_NEW,
-)
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.rollout.lock import identify_user
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources import variable_history
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.stack_variables import (
+from ..module_utils.declare import Declaration, run_and_exit
+from ..module_utils.swarm_client.api.client import CONNECTION_SPEC
+from ..module_utils.swarm_client.api.errors import ClientError
+from ..module_utils.swarm_client.deploy.checks.variables import HIDDEN, HIDDEN_NEW
+from ..module_utils.swarm_client.deploy.rollout.lock import identify_user
+from ..module_utils.swarm_client.resources import variable_history
+from ..module_utils.swarm_client.resources.stack_variables import (
     Changes,
     Stored,
     Variables,
@@ -139,7 +136,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resourc
     plan_changes,
     read_variables,
 )
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_module import SwarmModule
+from ..module_utils.swarm_module import SwarmModule
 
 LEVEL_SECONDS = 30
 

@@ -61,12 +61,12 @@ history:
        set_by: root@laptop, set_at: "2026-03-01T09:30:00Z", has_value: true}
 """
 
-from ansible_collections.swarm.cluster.plugins.module_utils.declare import Declaration
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources import variable_history
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.stack_variables import list_variables
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_module import SwarmModule
+from ..module_utils.declare import Declaration
+from ..module_utils.swarm_client.api.client import CONNECTION_SPEC
+from ..module_utils.swarm_client.api.errors import ClientError
+from ..module_utils.swarm_client.resources import variable_history
+from ..module_utils.swarm_client.resources.stack_variables import list_variables
+from ..module_utils.swarm_module import SwarmModule
 
 KEYS = ("stack", "name", "updated_at", "user", "files")
 

@@ -45,10 +45,10 @@ host:
   returned: success
 """
 
-from ansible_collections.swarm.cluster.plugins.module_utils.adoption_file import survey_host
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import Client
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_module import SwarmModule
+from ..module_utils.adoption_file import survey_host
+from ..module_utils.swarm_client.api.client import Client
+from ..module_utils.swarm_client.api.errors import ClientError
+from ..module_utils.swarm_module import SwarmModule
 
 
 def main() -> None:

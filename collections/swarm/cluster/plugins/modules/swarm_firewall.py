@@ -87,12 +87,12 @@ actions:
 import ipaddress
 from typing import Any
 
-from ansible_collections.swarm.cluster.plugins.module_utils import firewall_hosts, router_firewall
-from ansible_collections.swarm.cluster.plugins.module_utils.firewall_wishes import Wishes, ports_by_protocol
-from ansible_collections.swarm.cluster.plugins.module_utils.hostfacts import complete_path
-from ansible_collections.swarm.cluster.plugins.module_utils.netcheck import ports_with
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules import router_vrrp
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_module import SwarmModule
+from ..module_utils import firewall_hosts, router_firewall
+from ..module_utils.firewall_wishes import Wishes, ports_by_protocol
+from ..module_utils.hostfacts import complete_path
+from ..module_utils.netcheck import ports_with
+from ..module_utils.swarm_client.rules import router_vrrp
+from ..module_utils.swarm_module import SwarmModule
 
 
 def read_wishes(asked: dict[str, Any]) -> Wishes:

@@ -69,13 +69,11 @@ losses:
 
 from typing import Any
 
-from ansible_collections.swarm.cluster.plugins.module_utils.info_module import read_or_fail
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC, Client
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations.diagnosis import (
-    predict_loss,
-)
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_module import SwarmModule
+from ..module_utils.info_module import read_or_fail
+from ..module_utils.swarm_client.api.client import CONNECTION_SPEC, Client
+from ..module_utils.swarm_client.api.errors import ClientError
+from ..module_utils.swarm_client.operations.diagnosis import predict_loss
+from ..module_utils.swarm_module import SwarmModule
 
 FIELDS = ("Kind", "Name", "Severity", "Text", "Remedy")
 

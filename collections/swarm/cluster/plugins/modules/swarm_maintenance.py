@@ -79,15 +79,15 @@ actions:
 
 import re
 
-from ansible_collections.swarm.cluster.plugins.module_utils.declare import Declaration, run_and_exit
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.schema import MaintenanceStatus
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.deploy.rollout.lock import identify_user
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations import maintenance
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.stack import NAMESPACE
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.pages import decode_page
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_module import SwarmModule
+from ..module_utils.declare import Declaration, run_and_exit
+from ..module_utils.swarm_client.api.client import CONNECTION_SPEC
+from ..module_utils.swarm_client.api.errors import ClientError
+from ..module_utils.swarm_client.api.schema import MaintenanceStatus
+from ..module_utils.swarm_client.deploy.rollout.lock import identify_user
+from ..module_utils.swarm_client.operations import maintenance
+from ..module_utils.swarm_client.resources.stack import NAMESPACE
+from ..module_utils.swarm_client.rules.pages import decode_page
+from ..module_utils.swarm_module import SwarmModule
 
 
 class StackMaintenance(Declaration):

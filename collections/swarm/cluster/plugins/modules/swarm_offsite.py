@@ -100,11 +100,11 @@ paused:
 """
 
 
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC, Client
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError, Kind
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations import offsite
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.remedies import advise_verb
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_module import SwarmModule
+from ..module_utils.swarm_client.api.client import CONNECTION_SPEC, Client
+from ..module_utils.swarm_client.api.errors import ClientError, Kind
+from ..module_utils.swarm_client.operations import offsite
+from ..module_utils.swarm_client.rules.remedies import advise_verb
+from ..module_utils.swarm_module import SwarmModule
 
 
 def declare(module: SwarmModule, client: Client, result: dict[str, object]) -> offsite.Status:

@@ -100,15 +100,12 @@ missing_variables:
   version_added: 0.10.0
 """
 
-from ansible_collections.swarm.cluster.plugins.module_utils.declare import Declaration, run_and_exit
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources import previews
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.preview_setups import (
-    SetupChange,
-    change_setup,
-)
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_module import SwarmModule
+from ..module_utils.declare import Declaration, run_and_exit
+from ..module_utils.swarm_client.api.client import CONNECTION_SPEC
+from ..module_utils.swarm_client.api.errors import ClientError
+from ..module_utils.swarm_client.resources import previews
+from ..module_utils.swarm_client.resources.preview_setups import SetupChange, change_setup
+from ..module_utils.swarm_module import SwarmModule
 
 
 class ProjectPreviews(Declaration):

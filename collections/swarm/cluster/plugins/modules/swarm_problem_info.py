@@ -66,16 +66,12 @@ hosts_checked:
 
 from typing import Any
 
-from ansible_collections.swarm.cluster.plugins.module_utils.declare import Declaration
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations.diagnosis import (
-    is_error,
-    read_advice,
-    read_problems,
-)
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules import levels
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_module import SwarmModule
+from ..module_utils.declare import Declaration
+from ..module_utils.swarm_client.api.client import CONNECTION_SPEC
+from ..module_utils.swarm_client.api.errors import ClientError
+from ..module_utils.swarm_client.operations.diagnosis import is_error, read_advice, read_problems
+from ..module_utils.swarm_client.rules import levels
+from ..module_utils.swarm_module import SwarmModule
 
 
 def gather(reader: Declaration) -> dict[str, Any]:

@@ -89,10 +89,10 @@ actions:
   returned: success
 """
 
-from ansible_collections.swarm.cluster.plugins.module_utils.quorum import Quorum
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC, Client
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_module import SwarmModule
+from ..module_utils.quorum import Quorum
+from ..module_utils.swarm_client.api.client import CONNECTION_SPEC, Client
+from ..module_utils.swarm_client.api.errors import ClientError
+from ..module_utils.swarm_module import SwarmModule
 
 
 def main() -> None:

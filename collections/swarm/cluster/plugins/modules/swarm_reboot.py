@@ -96,15 +96,15 @@ unlock_key:
 from pathlib import Path
 from typing import Any
 
-from ansible_collections.swarm.cluster.plugins.module_utils import autolock, reboot
-from ansible_collections.swarm.cluster.plugins.module_utils.hostfacts import complete_path
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC, Client
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.polling import poll
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations.absence import make_too_old_error
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.cluster import read_membership
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.remedies import Action
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_module import SwarmModule
+from ..module_utils import autolock, reboot
+from ..module_utils.hostfacts import complete_path
+from ..module_utils.swarm_client.api.client import CONNECTION_SPEC, Client
+from ..module_utils.swarm_client.api.errors import ClientError
+from ..module_utils.swarm_client.api.polling import poll
+from ..module_utils.swarm_client.operations.absence import make_too_old_error
+from ..module_utils.swarm_client.resources.cluster import read_membership
+from ..module_utils.swarm_client.rules.remedies import Action
+from ..module_utils.swarm_module import SwarmModule
 
 
 def refuse_controller(controller: list[str]) -> None:

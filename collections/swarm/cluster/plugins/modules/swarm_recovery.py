@@ -111,10 +111,10 @@ actions:
   sample: [recovered volume notes_data on host4]
 """
 
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC, Client
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations.recovery import Recovery
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_module import SwarmModule
+from ..module_utils.swarm_client.api.client import CONNECTION_SPEC, Client
+from ..module_utils.swarm_client.api.errors import ClientError
+from ..module_utils.swarm_client.operations.recovery import Recovery
+from ..module_utils.swarm_module import SwarmModule
 
 
 def main() -> None:

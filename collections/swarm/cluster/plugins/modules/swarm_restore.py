@@ -142,10 +142,10 @@ lines:
   returned: if O(state=finished)
 """
 
-from ansible_collections.swarm.cluster.plugins.module_utils.restore import Restore
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC, Client
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_module import SwarmModule
+from ..module_utils.restore import Restore
+from ..module_utils.swarm_client.api.client import CONNECTION_SPEC, Client
+from ..module_utils.swarm_client.api.errors import ClientError
+from ..module_utils.swarm_module import SwarmModule
 
 
 def main() -> None:

@@ -59,10 +59,10 @@ actions:
   sample: [created web]
 """
 
-from ansible_collections.swarm.cluster.plugins.module_utils.declare_list import declare_list_and_exit
-from ansible_collections.swarm.cluster.plugins.module_utils.service_module import REQUIRED_IF, SERVICE_SPEC, Service
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_module import SwarmModule
+from ..module_utils.declare_list import declare_list_and_exit
+from ..module_utils.service_module import REQUIRED_IF, SERVICE_SPEC, Service
+from ..module_utils.swarm_client.api.client import CONNECTION_SPEC
+from ..module_utils.swarm_module import SwarmModule
 
 
 def main() -> None:

@@ -209,33 +209,21 @@ actions:
 
 from typing import Any
 
-from ansible_collections.swarm.cluster.plugins.module_utils.declare import Declaration, run_and_exit
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.answers import Json, parse_answer
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.objects import list_nodes
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.schema import VolumeInfo
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations import (
-    backup_reads,
-    volume_proof,
-    volume_recovery,
-)
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations.volume_recovery import (
-    LostVolume,
-    Way,
-)
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources import volume_changes, volumes
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.backup_jobs import (
-    Jobs,
-)
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.cluster import (
-    find_node,
-    node_summary,
-)
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.kills import KillWatch
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.volumes import PASSING
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.remedies import DISASTERS_PAGE
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_module import SwarmModule
+from ..module_utils.declare import Declaration, run_and_exit
+from ..module_utils.swarm_client.api.answers import Json, parse_answer
+from ..module_utils.swarm_client.api.client import CONNECTION_SPEC
+from ..module_utils.swarm_client.api.errors import ClientError
+from ..module_utils.swarm_client.api.objects import list_nodes
+from ..module_utils.swarm_client.api.schema import VolumeInfo
+from ..module_utils.swarm_client.operations import backup_reads, volume_proof, volume_recovery
+from ..module_utils.swarm_client.operations.volume_recovery import LostVolume, Way
+from ..module_utils.swarm_client.resources import volume_changes, volumes
+from ..module_utils.swarm_client.resources.backup_jobs import Jobs
+from ..module_utils.swarm_client.resources.cluster import find_node, node_summary
+from ..module_utils.swarm_client.resources.kills import KillWatch
+from ..module_utils.swarm_client.resources.volumes import PASSING
+from ..module_utils.swarm_client.rules.remedies import DISASTERS_PAGE
+from ..module_utils.swarm_module import SwarmModule
 
 
 class ManagedVolume(Declaration):

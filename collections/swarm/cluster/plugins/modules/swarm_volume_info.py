@@ -84,14 +84,14 @@ volumes:
       offsite: {state: ok, time: "2026-03-01T03:00:04Z", problem: ""}
 """
 
-from ansible_collections.swarm.cluster.plugins.module_utils.info_module import read_or_fail
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.answers import Json
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC, Client
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.objects import list_nodes
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources import volumes
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.cluster import find_node
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_module import SwarmModule
+from ..module_utils.info_module import read_or_fail
+from ..module_utils.swarm_client.api.answers import Json
+from ..module_utils.swarm_client.api.client import CONNECTION_SPEC, Client
+from ..module_utils.swarm_client.api.errors import ClientError
+from ..module_utils.swarm_client.api.objects import list_nodes
+from ..module_utils.swarm_client.resources import volumes
+from ..module_utils.swarm_client.resources.cluster import find_node
+from ..module_utils.swarm_module import SwarmModule
 
 
 def gather(client: Client, names: list[str] | None, node: str | None) -> list[Json]:

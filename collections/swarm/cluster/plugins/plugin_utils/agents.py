@@ -9,7 +9,7 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.remedies import Action
+from ..module_utils.swarm_client.rules.remedies import Action
 
 Node = Mapping[str, Any]
 

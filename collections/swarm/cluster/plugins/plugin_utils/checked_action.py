@@ -13,9 +13,10 @@ from ansible.errors import AnsibleActionFail
 from ansible.plugins.action import ActionBase
 from ansible.plugins.loader import fragment_loader
 from ansible.utils.plugin_docs import get_docstring
-from ansible_collections.swarm.cluster.plugins.module_utils.hidden_diff import HIDDEN_OPTION
-from ansible_collections.swarm.cluster.plugins.plugin_utils.sources import Sources
-from ansible_collections.swarm.cluster.plugins.plugin_utils.typed_values import TypedValues
+
+from ..module_utils.hidden_diff import HIDDEN_OPTION
+from .sources import Sources
+from .typed_values import TypedValues
 
 MODULES = Path(__file__).parent.parent / "modules"
 

@@ -17,8 +17,9 @@ from pathlib import Path
 from typing import Any
 
 from ansible.errors import AnsibleActionFail, AnsibleError
-from ansible_collections.swarm.cluster.plugins.module_utils.adoption_file import encode_secrets, parse_file
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.answers import Json
+
+from ..module_utils.adoption_file import encode_secrets, parse_file
+from ..module_utils.swarm_client.api.answers import Json
 
 
 def read_export(loader: Any, path: str) -> Json:

@@ -15,7 +15,7 @@ from collections.abc import Mapping
 from datetime import datetime
 from typing import Any
 
-from ansible_collections.swarm.cluster.plugins.plugin_utils.sources import Sources, list_entries
+from .sources import Sources, list_entries
 
 TEXT_MAPPINGS = re.compile(
     r"(.*[._])?labels|env|variables|secrets|sysctls|(acme_dns|driver|log)_options|.*\.(options|driver_opts)"

@@ -30,6 +30,7 @@ PROJECT: Table = {
     "preview": ("--preview", "BRANCH", "act on the preview of this branch"),
 }
 FLAGS = {flag for flags, *_rest in (CLUSTER | PROJECT).values() for flag in flags.split()}
+_ALLOW_MIX = "restore each volume's newest backup, even if the backups are from different times"
 _LISTS = ("files", "env_files", "profiles")
 _TARGETS = {
     *CLUSTER, "files", "project_name", "project_directory", "env_files", "preview", "seed",
@@ -141,6 +142,10 @@ def add_allow(parser: argparse.ArgumentParser, **flags: str) -> None:
     parser.add_argument("--allow", action="append", default=[], metavar="KIND:SUBJECT", help=summary)
     for flag, kinds in flags.items():
         parser.add_argument(f"--{flag.replace('_', '-')}", action="store_true", help=f"allow every finding of: {kinds}")
+
+
+def add_allow_mix(parser: argparse.ArgumentParser, summary: str = _ALLOW_MIX) -> None:
+    parser.add_argument("--allow-mix", action="store_true", help=summary)
 
 
 def add_drop_writes(parser: argparse.ArgumentParser) -> None:

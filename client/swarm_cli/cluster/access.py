@@ -14,7 +14,7 @@ from swarm_cli.questions import add_yes, ask_on_terminal
 from swarm_cli.table import TextTable
 from swarm_cli.verbs import Commands, add_group, add_json, add_verb
 from swarm_client.api.client import Client
-from swarm_client.api.errors import ClientError
+from swarm_client.api.errors import ClientError, convert_error
 from swarm_client.operations import access
 from swarm_client.operations.access import KeyChange, Login
 from swarm_client.rules.typed_times import parse_expiry
@@ -133,13 +133,10 @@ def _public_key(file: str) -> str:
     """A private key must not leave this machine."""
     from swarm_agent.pki.ssh_keys import read_public_key  # its library would slow down every other command
 
-    try:
+    with convert_error(OSError, "--key: cannot read the file"):  # without the name, which may be a key
         data = sys.stdin.buffer.read() if file == "-" else Path(file).read_bytes()
+    with convert_error(ValueError, f"--key {file}"):
         return read_public_key(data.decode("utf-8-sig", errors="replace"))
-    except OSError as error:  # without the name, which may be a key
-        raise ClientError(f"--key: cannot read the file: {error.strerror}") from None
-    except ValueError as error:
-        raise ClientError(f"--key {file}: {error}") from None
 
 
 def _expiry(text: str | None) -> str:

@@ -6,6 +6,7 @@ import argparse
 
 from rich.console import Console
 
+from swarm_cli.arguments import add_allow_mix
 from swarm_cli.questions import ask_consent
 from swarm_cli.table import TextTable
 from swarm_cli.verbs import Commands, add_json, add_verb
@@ -48,11 +49,7 @@ def add_commands(actions: Commands) -> None:
     parser.add_argument(
         "--together", action="store_true", help="also restore the volumes that were backed up together with VOLUME"
     )
-    parser.add_argument(
-        "--allow-mix",
-        action="store_true",
-        help="restore only VOLUME, even if other volumes were backed up together with it",
-    )
+    add_allow_mix(parser, "restore only VOLUME, even if other volumes were backed up together with it")
     recover.add_commands(actions)
     parser = add_verb(actions, "handover", handover, "wait until a drained host's backups are copied to other hosts")
     parser.add_argument("node", metavar="NODE")

@@ -87,10 +87,8 @@ def spares(found: list[ImageSafety]) -> TextTable:
     table = TextTable("IMAGE", "IMAGE ID", "NEEDED BY", "SPARES", "STATE")
     for one in found:
         name, _, digest = one["Reference"].partition("@")
-        users, state = (
-            ", ".join(one["Services"]) or "a rollback",
-            ": ".join(filter(None, (one["State"], one["Reason"]))),
-        )
+        users = ", ".join(one["Services"]) or "a rollback"
+        state = ": ".join(filter(None, (one["State"], one["Reason"])))
         table.add_row(name, short(digest), users, ", ".join(one["Spares"]), state)
     return table
 

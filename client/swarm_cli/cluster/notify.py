@@ -16,7 +16,7 @@ from swarm_cli.questions import add_yes, ask_on_terminal
 from swarm_cli.table import TextTable
 from swarm_cli.verbs import Commands, add_group, add_json, add_verb
 from swarm_client.api.client import Client
-from swarm_client.api.errors import ClientError
+from swarm_client.api.errors import ClientError, convert_error
 from swarm_client.resources.cluster import read_labels, set_labels
 from swarm_client.resources.volumes import require_release
 from swarm_client.rules import levels
@@ -46,13 +46,10 @@ def set_addresses(client: Client, console: Console, file: str, after: str | None
     ntfys://ntfy.example.com/TOPIC
     heartbeat=https://monitor.example.com/ping/TOKEN
     """
-    try:
+    with convert_error(OSError, "cannot read the file with the addresses"):  # without the name, which may be an address
         data = sys.stdin.buffer.read() if file == "-" else Path(file).read_bytes()
+    with convert_error(ValueError, file):
         addresses = read_addresses(data.decode(errors="replace"))
-    except OSError as error:  # without the name, which may be an address
-        raise ClientError(f"cannot read the file with the addresses: {error.strerror}") from None
-    except ValueError as error:
-        raise ClientError(f"{file}: {error}") from None
     labels = {label: text for label, text in ((AFTER, after), (NAME, name)) if text is not None}
     require_release(client, levels.NOTIFICATIONS, "sending notifications")  # an older leader would ignore them
     if read_labels(client).get(SECRET):

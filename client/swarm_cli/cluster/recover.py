@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from rich.console import Console
 
+from swarm_cli.arguments import add_allow_mix
 from swarm_cli.questions import ask_consent
 from swarm_cli.verbs import Commands, add_verb
 from swarm_client.api.client import Client
@@ -24,11 +25,7 @@ def add_commands(actions: Commands) -> None:
         "--node", default="", help="the host that gets the volumes (default: a suitable host for each service)"
     )
     parser.add_argument("--empty", action="store_true", help="let volumes without a backup of files start empty")
-    parser.add_argument(
-        "--allow-mix",
-        action="store_true",
-        help="restore each volume's newest backup, even if the backups are from different times",
-    )
+    add_allow_mix(parser)
     parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
 
 

@@ -22,6 +22,7 @@ from swarm_agent.model.volume.volume_api import DataWarning, MoveInfo, VolumeInf
 from swarm_agent.model.volume.volume_labels import KEEP_OLD, LABEL, LOCAL, MANAGED
 from swarm_agent.model.volume.volume_messages import MovePhase
 from swarm_agent.model.volume.volumes import VolumeState
+from swarm_cli.arguments import add_allow_mix
 from swarm_cli.questions import add_yes, ask_on_terminal
 from swarm_cli.table import TextTable
 from swarm_cli.verbs import Commands, add_group, add_json, add_verb
@@ -68,11 +69,7 @@ def add_commands(commands: Commands) -> None:
     choice.add_argument("--copy", metavar="ID", default="", help="use this set-aside copy; `inspect` lists them")
     choice.add_argument("--empty", action="store_true", help="start without data")
     parser.add_argument("--force", action="store_true", help="allow replacing the current data")
-    parser.add_argument(
-        "--allow-mix",
-        action="store_true",
-        help="revert only this volume, even if it is backed up together with other volumes",
-    )
+    add_allow_mix(parser, "revert only this volume, even if it is backed up together with other volumes")
     parser = add_verb(actions, "rm", rm, "delete volumes with their data")
     parser.add_argument("names", metavar="VOLUME", nargs="+", help="volumes that no service uses")
     add_yes(parser)

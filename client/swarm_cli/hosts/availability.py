@@ -172,10 +172,8 @@ def _change(operation: Operation, access: Access, name: str, node_id: str, wante
     """Returns the node's hostname. In a command, that may mean another host of the inventory than `name`."""
     client, warnings = access.client, list[str]()
     node = inspect_node(client, node_id)
-    hostname, restarting = (
-        node_summary(node)["hostname"] or node_id,
-        availability.list_restarting_volumes(client, node, wanted),
-    )
+    hostname = node_summary(node)["hostname"] or node_id
+    restarting = availability.list_restarting_volumes(client, node, wanted)
     with _step(operation, "Set the availability", warnings):
         if wanted == "drain":
             availability.check_drain(client, node, settings.drop_writes, warnings)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import argparse
 from pathlib import Path
 
-from swarm_cli.arguments import Commands, add_drop_writes, add_format, add_group, add_verb, positive
+from swarm_cli.arguments import Commands, add_allow_mix, add_drop_writes, add_format, add_group, add_verb, positive
 from swarm_cli.questions import add_yes
 from swarm_client.operations.absence import COSTS
 from swarm_client.rules import backup_choice
@@ -14,8 +14,6 @@ from . import availability, joining, listing, maintenance, rebooting, recovering
 
 _ADDRESS = "[USER@]HOST[:PORT], where HOST may be a name from ~/.ssh/config"
 _NO_FIREWALL = "do not open ports in these servers' own firewalls"
-
-_ALLOW_MIX = "restore each volume's newest backup, even if the backups are from different times"
 
 
 def add_commands(commands: Commands) -> None:
@@ -65,7 +63,7 @@ def _add_restore(parser: argparse.ArgumentParser) -> None:
         help="test the restore while the original cluster still runs; do not write to any backup repository",
     )
     parser.add_argument("--abandon-volumes", action="store_true", help="continue even if some data has no backup")
-    parser.add_argument("--allow-mix", action="store_true", help=_ALLOW_MIX)
+    add_allow_mix(parser)
     parser.add_argument("--dry-run", action="store_true", help="install the first server, show the plan, and stop")
     parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
     _add_setup(parser)
@@ -100,7 +98,7 @@ def _add_replace(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("address", nargs="?", metavar="SERVER", help=f"{_ADDRESS} (default: the old host's address)")
     parser.add_argument("--host-key", metavar="SHA256:...", help="accept a changed ssh host key with this fingerprint")
     parser.add_argument("--abandon-volumes", action="store_true", help="continue even if some data has no backup")
-    parser.add_argument("--allow-mix", action="store_true", help=_ALLOW_MIX)
+    add_allow_mix(parser)
     parser.add_argument("--dry-run", action="store_true", help="show the plan, and change nothing")
     parser.add_argument("-y", "--yes", action="store_true", help="do not ask for confirmation")
 
@@ -124,7 +122,7 @@ def _add_recover(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("-y", "--yes", action="store_true", help="do not ask for confirmation")
     parser.add_argument("--dry-run", action="store_true", help="show the plan, and change nothing")
     parser.add_argument("--abandon-volumes", action="store_true", help="continue even if a volume has no backup")
-    parser.add_argument("--allow-mix", action="store_true", help=_ALLOW_MIX)
+    add_allow_mix(parser)
     parser.add_argument("--unlock-key-file", type=Path, metavar="FILE", help="with autolock: unlock the managers first")
     backup = parser.add_argument_group("if only workers are left")
     backup.add_argument(

@@ -16,10 +16,8 @@ from swarm_client.rules.words import parse_stamp
 
 from .log_streams import EngineLog
 
-BEGINNING, END = (
-    "1970-01-01T00:00:00.000000000Z",
-    "9999-01-01T00:00:00.000000000Z",
-)  # of a task's log, in place of a line's time
+BEGINNING = "1970-01-01T00:00:00.000000000Z"  # of a task's log, in place of a line's time
+END = "9999-01-01T00:00:00.000000000Z"
 TASKS_AT_ONCE = 100
 ROUND = 5.0  # seconds between two looks for tasks that nobody has read
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from swarm_cli.arguments import Commands, add_services, add_timeout, add_verb
+from swarm_cli.arguments import Commands, add_allow_mix, add_services, add_timeout, add_verb
 from swarm_cli.output import Output
 from swarm_cli.session import Session
 from swarm_client.api.errors import ClientError
@@ -15,11 +15,7 @@ def add_commands(commands: Commands) -> None:
     parser = add_verb(commands, "start", start, "start the project's stopped services")
     add_services(parser)
     add_timeout(parser)
-    parser.add_argument(
-        "--allow-mix",
-        action="store_true",
-        help="start even if only some of the volumes that are backed up together were restored",
-    )
+    add_allow_mix(parser, "start even if only some of the volumes that are backed up together were restored")
     parser.set_defaults(interrupted="Run the command again to start the rest.")
 
 

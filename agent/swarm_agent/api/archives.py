@@ -15,7 +15,7 @@ import msgspec
 
 from swarm_agent.backups import archives
 from swarm_agent.model.backup.reads import ReadOrder
-from swarm_agent.model.errors import BadRequest, Unavailable
+from swarm_agent.model.errors import BadRequest, Unavailable, refusing
 from swarm_agent.model.service.extensions import read_duration
 from swarm_agent.model.times import SECOND
 from swarm_agent.model.volume.volume_labels import NAME
@@ -47,10 +47,8 @@ async def upload(context: LocalContext) -> Response:
 
 async def download(context: LocalContext) -> Stream:
     query = context.request.query
-    try:
+    with refusing("invalid generation or max_pause: ", BadRequest):
         generation, pause = int(query.get("generation", "")), read_duration(query.get("max_pause", "30s")) / SECOND
-    except ValueError as error:
-        raise BadRequest(f"invalid generation or max_pause: {error}") from None
     parts = archives.pack(_volumes(context), context.term, query.get("id", ""), generation, pause)
     await anext(parts)  # an error up to here still has its status
     return Stream(parts, "application/x-tar")

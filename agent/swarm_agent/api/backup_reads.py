@@ -28,7 +28,7 @@ from swarm_agent.model.backup.reads import (
     ReadOrder,
     ReadSource,
 )
-from swarm_agent.model.errors import BadRequest, ClusterError, Conflict, Forbidden
+from swarm_agent.model.errors import BadRequest, ClusterError, Conflict, Forbidden, refusing
 from swarm_agent.model.ids import new_id
 from swarm_agent.model.objects import Service, Task
 from swarm_agent.model.stack.access import AccessKey
@@ -146,10 +146,8 @@ async def exec_in_copy(
 async def _plan_read(
     context: LocalContext, key: AccessKey | None, request: BackupReadRequest, action: ReadAction
 ) -> ReadRelay:
-    try:
+    with refusing(kind=BadRequest):
         path = clean_path(request.path)
-    except ValueError as error:
-        raise BadRequest(str(error)) from None
     view = await context.node.manager().store.read()
     source = _find_source(key, view, context.term, request.snapshot)
     order = ReadOrder(id=new_id(_RANDOM), action=action, sources=[source], path=path)

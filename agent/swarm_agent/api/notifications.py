@@ -5,8 +5,7 @@ from __future__ import annotations
 import asyncio
 
 from swarm_agent.manager.control.notifications import configured
-from swarm_agent.manager.control.route_labels import refusing
-from swarm_agent.model.errors import FailedPrecondition
+from swarm_agent.model.errors import FailedPrecondition, refusing
 from swarm_agent.model.notification.notifications import AlertReceiver
 from swarm_agent.status.notifications import sending
 from swarm_agent.status.notifications.messages import Notification

@@ -27,7 +27,7 @@ from swarm_agent.model.backup.offsite import (
     SyncRequest,
     read_address,
 )
-from swarm_agent.model.errors import BadRequest, Conflict
+from swarm_agent.model.errors import BadRequest, Conflict, refusing
 from swarm_agent.model.ids import new_id
 from swarm_agent.model.levels import V0_7, V0_8
 from swarm_agent.model.objects import Cluster, Secret
@@ -96,14 +96,10 @@ def _checked(request: OffsiteRequest) -> str:
     """The repository. Raises BadRequest."""
     if max(len(request.keys), len(request.password)) > MAX_SECRET:
         raise BadRequest(f"the keys and the password may each have at most {MAX_SECRET} characters")
-    try:
+    with refusing(kind=BadRequest):
         repository = read_address(request.repository)
-    except ValueError as error:
-        raise BadRequest(str(error)) from None
-    try:
+    with refusing("the keys file is not valid: ", BadRequest):
         read_keys(repository, request.keys.encode())
-    except ValueError as error:
-        raise BadRequest(f"the keys file is not valid: {error}") from None
     return repository
 
 

@@ -19,6 +19,7 @@ from pathlib import Path
 from swarm_agent.model.backup.backup_keys import Keys, read_keys
 from swarm_agent.model.backup.backup_labels import KEYS, SFTP
 from swarm_agent.model.backup.backup_messages import Access
+from swarm_agent.model.errors import refusing
 from swarm_agent.volumes import programs
 
 from .errors import BackupError
@@ -63,10 +64,8 @@ class Repository:
 @contextlib.contextmanager
 def opened(access: Access, scratch: Path) -> Iterator[Repository]:
     """The repository, valid inside the block. restic keeps its encrypted cache and temporary files in `scratch`."""
-    try:
+    with refusing(f"the secret in {KEYS} is not valid: ", BackupError):
         keys = read_keys(access.repository, access.keys)
-    except ValueError as error:
-        raise BackupError(f"the secret in {KEYS} is not valid: {error}") from None
     with contextlib.ExitStack() as files:
         options = ["--password-file", _in_memory(files, access.password), "--cache-dir", str(scratch / "cache")]
         if keys.certificates:

@@ -7,7 +7,8 @@ Only the answer has it: `str(error)` goes into problems and logs without. The st
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from functools import wraps
 from typing import ParamSpec, TypeVar
 
@@ -182,6 +183,15 @@ class SilentEngine(Unavailable):
     """The answer depends on an engine that has given none. Clients try again."""
 
     kind = "silent-engine"
+
+
+@contextmanager
+def refusing(prefix: str = "", kind: type[Exception] = InvalidArgument) -> Iterator[None]:
+    """Raise a block's ValueError as `kind`, with `prefix` before its text."""
+    try:
+        yield
+    except ValueError as error:
+        raise kind(f"{prefix}{error}") from None
 
 
 NOT_IN_SWARM = (

@@ -18,6 +18,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from swarm_agent.model.errors import refusing
 from swarm_agent.model.objects import Config, Secret
 from swarm_agent.model.specs import BindOptions, ContainerSpec, Driver, FileTarget, Mount
 from swarm_client.rules.file_owners import READER
@@ -119,10 +120,8 @@ def plan_files(
 
 def _payload(data: str, name: str) -> bytes:
     """Decode the content from base64. Clients send either the standard or the URL-safe alphabet."""
-    try:
+    with refusing(f"{name}: its content is not base64: ", FilesError):
         return base64.b64decode(data.replace("-", "+").replace("_", "/") + "=" * (-len(data) % 4), validate=True)
-    except ValueError as error:
-        raise FilesError(f"{name}: its content is not base64: {error}") from None
 
 
 def _number(text: str, name: str) -> int:

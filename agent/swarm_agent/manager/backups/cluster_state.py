@@ -10,7 +10,7 @@ from swarm_agent.manager.predicates import is_drained, node_is_lost
 from swarm_agent.manager.volumes import records
 from swarm_agent.model.backup.backup_labels import BEFORE, COMMAND, MAX_PAUSE, PREFIX, PROOF_FIELDS, VOLUMES, read_plan
 from swarm_agent.model.backup.backups import STATE, BackupPlan, BackupState
-from swarm_agent.model.errors import BadRequest, Conflict
+from swarm_agent.model.errors import BadRequest, Conflict, refusing
 from swarm_agent.model.host.disks import disk_is_full, disk_is_short
 from swarm_agent.model.levels import V0_6, V0_8
 from swarm_agent.model.objects import Node
@@ -26,7 +26,7 @@ def read_state_plan(view: Reader, labels: Mapping[str, str]) -> BackupPlan | Non
     for name in labels:
         if name in (BEFORE, COMMAND, MAX_PAUSE, VOLUMES, *PROOF_FIELDS) or not name.startswith(PREFIX):
             raise BadRequest(f"label {name} has no effect on state backups")
-    try:
+    with refusing(kind=BadRequest):
         if (plan := read_plan(labels)) is None:
             return None
         levels.require(view, V0_6, "a scheduled state backup")
@@ -34,8 +34,6 @@ def read_state_plan(view: Reader, labels: Mapping[str, str]) -> BackupPlan | Non
             levels.require(view, V0_8, "a schedule with a time zone")
         if len(plans.access(view, plan, STATE).password.strip()) < MIN_SECRET:
             raise ValueError(f"the password in secret {plan.password_secret} must have at least {MIN_SECRET} bytes")
-    except ValueError as error:
-        raise BadRequest(str(error)) from None
     return plan
 
 

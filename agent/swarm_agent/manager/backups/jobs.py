@@ -23,7 +23,7 @@ from swarm_agent.model.backup.backups import (
     JobOutcome,
     Snapshot,
 )
-from swarm_agent.model.errors import Conflict
+from swarm_agent.model.errors import Conflict, refusing
 from swarm_agent.model.ids import new_id
 from swarm_agent.model.levels import V0_7, V0_8
 from swarm_agent.model.objects import Cluster, Node, Task
@@ -81,10 +81,8 @@ def begin_job(tx: Tx, volume: Volume, job: Job) -> None:
                 f"wait, or end it with swarm volume backup {volume.name} --cancel"
             )
         state = end_job(state, tx.now, f"{host} is down")
-    try:
+    with refusing(f"cannot open the backups of volume {volume.name}: ", Conflict):
         plans.access(tx, places.find_plan(state, job.repository), volume.name)
-    except ValueError as error:
-        raise Conflict(f"cannot open the backups of volume {volume.name}: {error}") from None
     if job.action is JobAction.BACKUP and levels.current(tx) >= V0_7:
         # The host cannot list the backups that stayed on a former owner's disk.
         job = replace(job, number=compute_next_number(state))

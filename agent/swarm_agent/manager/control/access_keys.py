@@ -13,7 +13,7 @@ from swarm_agent.access.ownership import Owners, stack_of
 from swarm_agent.access.privileges import check_new_allow, is_root, parse_allow
 from swarm_agent.access.writes import root_privileges
 from swarm_agent.model import limits, times
-from swarm_agent.model.errors import BadRequest, Conflict, NotFound
+from swarm_agent.model.errors import BadRequest, Conflict, NotFound, refusing
 from swarm_agent.model.ids import new_id
 from swarm_agent.model.kinds import Kind
 from swarm_agent.model.levels import V0_7
@@ -190,10 +190,8 @@ def _checked(request: KeyRequest) -> AccessKey:
     limits.check_spec(request)
     if not _NAME.fullmatch(request.name):
         raise BadRequest(f"{request.name[:80]!r} is not a valid key name; use up to 64 letters, digits and _ . @ -")
-    try:
+    with refusing(f"access key {request.name}: ", BadRequest):
         public_key = read_public_key(request.public_key)
-    except ValueError as error:
-        raise BadRequest(f"access key {request.name}: {error}") from None
     grant, expires_at = _checked_grant(request.grant), _checked_time(request.expires_at)
     return AccessKey(name=request.name, public_key=public_key, grant=grant, expires_at=expires_at)
 

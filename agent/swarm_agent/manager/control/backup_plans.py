@@ -14,7 +14,7 @@ from swarm_agent.model.backup import backup_labels
 from swarm_agent.model.backup.backup_keys import read_keys
 from swarm_agent.model.backup.backup_messages import Access
 from swarm_agent.model.backup.backups import STATE, BackupPlan, BackupState
-from swarm_agent.model.errors import InvalidArgument, concerning
+from swarm_agent.model.errors import InvalidArgument, concerning, refusing
 from swarm_agent.model.levels import V0_8
 from swarm_agent.model.objects import Secret, Service, Task
 from swarm_agent.model.service.depends_on import STACK
@@ -100,10 +100,8 @@ def access(view: Reader, plan: BackupPlan, name: str) -> Access:
     if not password.strip():
         raise ValueError(f"label {backup_labels.PASSWORD}: secret {plan.password_secret} holds only white space")
     keys = _secret(view, backup_labels.KEYS, plan.keys_secret) if plan.keys_secret else b""
-    try:
+    with refusing(f"label {backup_labels.KEYS}: secret {plan.keys_secret} is not valid: ", ValueError):
         read_keys(plan.repository, keys)
-    except ValueError as error:
-        raise ValueError(f"label {backup_labels.KEYS}: secret {plan.keys_secret} is not valid: {error}") from None
     return Access(f"{plan.repository}/{name}", password, keys)
 
 
@@ -143,15 +141,13 @@ def check_service(view: Reader, spec: ServiceSpec, stored: ServiceSpec | None = 
     update of a service without managed volumes may leave them as they are."""
     if stored is not None and not volume_labels.is_managed(stored.labels) and _ours(spec) == _ours(stored):
         return
-    try:
+    with refusing():
         if backup_labels.read_plan(spec.labels) is not None and (plan := _plan(view, spec)) is not None:
             _check_client(spec)
             _check_mounts(spec, plan)
             _check_borrowed(view, spec, plan, stored)
             _check_others(view, spec, plan)
             access(view, plan, "")
-    except ValueError as error:
-        raise InvalidArgument(str(error)) from None
 
 
 def _ours(spec: ServiceSpec) -> dict[str, str]:

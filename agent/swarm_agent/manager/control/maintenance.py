@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from swarm_agent.manager.allocator import ports
 from swarm_agent.model import limits
-from swarm_agent.model.errors import FailedPrecondition
+from swarm_agent.model.errors import FailedPrecondition, refusing
 from swarm_agent.model.levels import V0_8
 from swarm_agent.model.objects import Service
 from swarm_agent.model.routing.http_labels import read_subnet
@@ -26,7 +26,6 @@ from swarm_client.rules.pages import check_page
 from swarm_client.rules.words import to_one_line
 
 from . import levels
-from .route_labels import refusing
 from .site_certificates import settings_of
 from .site_pages import check_page_count
 

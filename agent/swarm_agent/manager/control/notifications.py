@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from swarm_agent.model.errors import InvalidArgument
+from swarm_agent.model.errors import InvalidArgument, refusing
 from swarm_agent.model.levels import V0_6
 from swarm_agent.model.notification.notify_settings import (
     PREFIX,
@@ -18,7 +18,7 @@ from swarm_agent.model.objects import Secret
 from swarm_agent.store.view import Reader
 
 from . import levels
-from .route_labels import refusing, secret_text
+from .route_labels import secret_text
 
 
 def _ours(labels: Mapping[str, str]) -> dict[str, str]:
@@ -36,10 +36,8 @@ def _read(view: Reader, labels: Mapping[str, str]) -> tuple[NotifySettings, list
         return settings, []
     if (secret := view.by_name(Secret, settings.secret)) is None:
         raise ValueError(f"label {SECRET}: there is no secret of that name")
-    try:
+    with refusing(f"secret {secret.spec.name}: ", ValueError):
         return settings, read_addresses(secret_text(secret))
-    except ValueError as error:
-        raise ValueError(f"secret {secret.spec.name}: {error}") from None
 
 
 def configured(view: Reader) -> tuple[NotifySettings, list[ReceiverAddress]]:

@@ -3,10 +3,8 @@
 from __future__ import annotations
 
 import base64
-from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from collections.abc import Mapping
 
-from swarm_agent.model.errors import InvalidArgument
 from swarm_agent.model.levels import V0_5
 from swarm_agent.model.objects import Secret, Service
 from swarm_agent.model.routing.versions import select_route_labels
@@ -41,11 +39,3 @@ def changes(view: Reader, labels: Mapping[str, str], stored: Mapping[str, str]) 
         return False
     levels.require(view, V0_5, f"the label {min(ours):.100}")
     return True
-
-
-@contextmanager
-def refusing(prefix: str = "") -> Iterator[None]:
-    try:
-        yield
-    except ValueError as error:
-        raise InvalidArgument(f"{prefix}{error}") from None

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from swarm_agent.manager.allocator import ports
 from swarm_agent.manager.predicates import mode_of
 from swarm_agent.model import limits
-from swarm_agent.model.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound, concerning
+from swarm_agent.model.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound, concerning, refusing
 from swarm_agent.model.levels import V0_5, V0_6, V0_8, V0_9
 from swarm_agent.model.network import predefined
 from swarm_agent.model.network.rows import HTTPS_PORT
@@ -34,7 +34,7 @@ from swarm_agent.store.view import Reader
 
 from . import levels
 from .maintenance import list_reminders
-from .route_labels import changes, find_named, refusing, secret_text
+from .route_labels import changes, find_named, secret_text
 from .route_versions import find_served, rank_takeover
 from .site_certificates import check_certificate, settings_of
 from .site_pages import check_error_pages
@@ -125,10 +125,8 @@ def users_of(view: Reader, spec: ServiceSpec, name: str) -> Pairs:
     """The users in the secret that a service names. Raises ValueError."""
     if (secret := find_named(view, Secret, spec, name)) is None:
         raise ValueError(f"label {routes.BASIC_AUTH}: there is no secret {name}")
-    try:
+    with refusing(f"label {routes.BASIC_AUTH}: secret {secret.spec.name}: ", ValueError):
         return read_users(secret_text(secret))
-    except ValueError as error:
-        raise ValueError(f"label {routes.BASIC_AUTH}: secret {secret.spec.name}: {error}") from None
 
 
 def authorizer_of(view: Reader, spec: ServiceSpec, address: ForwardAuth) -> TaskListener:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from swarm_agent.model.errors import InvalidArgument
+from swarm_agent.model.errors import InvalidArgument, refusing
 from swarm_agent.model.objects import Secret
 from swarm_agent.model.routing import router_settings, routes
 from swarm_agent.model.routing.router_settings import RouterSettings
@@ -17,7 +17,7 @@ from swarm_agent.pki.sites import SiteCertificate, read_site
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
 
-from .route_labels import changes, find_named, refusing, secret_text
+from .route_labels import changes, find_named, secret_text
 
 
 def settings_of(view: Reader) -> tuple[RouterSettings, str]:
@@ -37,10 +37,8 @@ def own_certificate(view: Reader, spec: ServiceSpec, wanted: Routing) -> SiteCer
             raise ValueError(f"there is no secret {name}")
         secrets.append(secret)
     text = "\n".join(map(secret_text, secrets))
-    try:
+    with refusing(f"secret {', '.join(it.spec.name for it in secrets)}: ", ValueError):
         site = read_site(text)
-    except ValueError as error:
-        raise ValueError(f"secret {', '.join(it.spec.name for it in secrets)}: {error}") from None
     if missing := [host for host in wanted.hosts if not site.covers(host)]:
         valid = ", ".join(site.names[:10]) or "no DNS name"
         raise ValueError(f"the certificate is not valid for {missing[0]}, but for {valid!r:.500}")
@@ -101,10 +99,8 @@ def dns_options(view: Reader, settings: RouterSettings) -> dict[str, str]:
     """The options of the DNS provider. Raises ValueError."""
     if (secret := view.by_name(Secret, settings.dns_secret)) is None:
         raise ValueError(f"label {router_settings.DNS_SECRET}: there is no secret of that name")
-    try:
+    with refusing(f"secret {secret.spec.name}: ", ValueError):
         return dns_providers.read_options(secret_text(secret))
-    except ValueError as error:
-        raise ValueError(f"secret {secret.spec.name}: {error}") from None
 
 
 def check_unused(view: Reader, secret: Secret) -> None:

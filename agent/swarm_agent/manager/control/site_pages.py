@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from functools import lru_cache
 
 from swarm_agent.model import limits
-from swarm_agent.model.errors import InvalidArgument
+from swarm_agent.model.errors import InvalidArgument, refusing
 from swarm_agent.model.objects import Config, Service
 from swarm_agent.model.routing.maintenance import Maintenance
 from swarm_agent.model.routing.routes import ERROR_PAGE, routing
@@ -36,10 +36,8 @@ def read_error_page(view: Reader, spec: ServiceSpec, name: str) -> tuple[str, st
         raise ValueError(f"label {ERROR_PAGE}: there is no config {name}; declare the page's file under configs")
     if config.spec.templating is not None:
         raise ValueError(f"label {ERROR_PAGE}: config {config.spec.name} is a template, which routers cannot fill in")
-    try:
+    with refusing(f"label {ERROR_PAGE}: config {config.spec.name}: ", ValueError):
         return config.id, _decode_config(config.spec.data)
-    except ValueError as error:
-        raise ValueError(f"label {ERROR_PAGE}: config {config.spec.name}: {error}") from None
 
 
 @lru_cache(maxsize=limits.PAGES.most)

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from swarm_agent.access import previews
 from swarm_agent.manager.predicates import mode_of
-from swarm_agent.model.errors import FailedPrecondition, InvalidArgument, concerning
+from swarm_agent.model.errors import FailedPrecondition, InvalidArgument, concerning, refusing
 from swarm_agent.model.levels import V0_5
 from swarm_agent.model.objects import Node
 from swarm_agent.model.service.extensions import read_duration
@@ -131,10 +131,8 @@ def check_cluster(labels: Mapping[str, str]) -> None:
     """Raise InvalidArgument for a malformed setting."""
     if labels.get(LABEL, LOCAL) not in (MANAGED, LOCAL):
         raise InvalidArgument(f"label {LABEL}: {labels[LABEL]!r} is neither {MANAGED} nor {LOCAL}")
-    try:
+    with refusing(f"label {KEEP_OLD}: "):
         read_duration(labels.get(KEEP_OLD, "0"))
-    except ValueError as error:
-        raise InvalidArgument(f"label {KEEP_OLD}: {error}") from None
 
 
 def check_removal(view: Reader, node: Node) -> None:

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from swarm_agent.access.ownership import Owners
 from swarm_agent.manager.control.site_certificates import settings_of
 from swarm_agent.model import limits
-from swarm_agent.model.errors import BadRequest, Conflict
+from swarm_agent.model.errors import BadRequest, Conflict, refusing
 from swarm_agent.model.routing import router_settings, routes
 from swarm_agent.model.stack.previews import Preview, PreviewRequest, PreviewSetup
 from swarm_agent.model.times import SECOND, parse_rfc3339, rfc3339
@@ -68,10 +68,8 @@ def _check_hosts(preview: Preview, hosts: list[str]) -> None:
     if len(hosts) > limits.PREVIEW_HOSTS.most:
         raise BadRequest(limits.refusal(limits.PREVIEW_HOSTS, len(hosts)))
     for host in hosts:
-        try:
+        with refusing(kind=BadRequest):
             is_plain = routes.read_names(host) == (host,) and not host.startswith("*")
-        except ValueError as error:
-            raise BadRequest(str(error)) from None
         if not is_plain or not names.is_within(host, preview.host):
             raise BadRequest(f"the preview cannot have the name {host:.300}, but only {preview.host} and names below")
 

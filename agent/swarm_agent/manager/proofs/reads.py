@@ -17,7 +17,7 @@ from swarm_agent.manager.volumes import records
 from swarm_agent.model.backup.backups import CLUSTER, Job
 from swarm_agent.model.backup.proofs import ProofRun, ProofState
 from swarm_agent.model.backup.reads import ReadOrder, ReadSource
-from swarm_agent.model.errors import BadRequest, Conflict, NotFound
+from swarm_agent.model.errors import BadRequest, Conflict, NotFound, refusing
 from swarm_agent.model.host.disks import disk_is_short
 from swarm_agent.model.levels import V0_8
 from swarm_agent.model.objects import Node, Service
@@ -52,12 +52,10 @@ def find_source(view: Reader, volume: Volume, snapshot_id: str) -> ReadSource:
             "own tool, which can also pick one table",
         )
     state = places.adapt_state_to_job(state, Job(repository=snapshot.repository))
-    try:
+    with refusing(f"cannot open the backups of volume {name}: ", Conflict):
         access = (
             offsite.make_order(view, state, name).access if snapshot.offsite else plans.access(view, state.plan, name)
         )
-    except ValueError as error:
-        raise Conflict(f"cannot open the backups of volume {name}: {error}") from None
     return ReadSource(name, snapshot, access, in_cluster=state.plan.repository == CLUSTER and not snapshot.offsite)
 
 

@@ -20,7 +20,7 @@ from swarm_agent.model.backup.backup_api import Started
 from swarm_agent.model.backup.backup_labels import VERIFY_START
 from swarm_agent.model.backup.backups import CLUSTER, STATE, BackupState, Snapshot
 from swarm_agent.model.backup.proofs import ProofOutcome, ProofPlan, ProofRun, ProofSource, ProofState, ProofVerdict
-from swarm_agent.model.errors import Conflict
+from swarm_agent.model.errors import Conflict, refusing
 from swarm_agent.model.host.disks import disk_is_short
 from swarm_agent.model.ids import new_id
 from swarm_agent.model.levels import V0_7
@@ -111,10 +111,8 @@ def _backups_of(view: Reader, names: tuple[str, ...]) -> list[tuple[BackupState,
             raise Conflict(f"the newest backup of {name} is not in its current repository; make a new backup")
         if search.is_running(backups) or (volume.id != STATE and records.data_is_lost(view, volume)):
             raise Conflict(f"the data of volume {name} is lost, and its recovery has priority")
-        try:
+        with refusing(f"cannot open the backups of volume {name}: ", Conflict):
             plans.access(view, backups.plan, name)
-        except ValueError as error:
-            raise Conflict(f"cannot open the backups of volume {name}: {error}") from None
         found.append((backups, newest))
     return found
 

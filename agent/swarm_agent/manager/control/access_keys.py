@@ -85,8 +85,7 @@ def describe_exposures(tx: Tx, before: AccessKey | None, key: AccessKey) -> list
     owners, found = Owners(tx), []
     for entry in (it for it in key.grant.allow if before is None or it not in before.grant.allow):
         others = sorted(it.name for it in _find_users(owners, entry) if stack_in(it.labels) not in key.grant.stacks)
-        more = f" and {len(others) - levels.MAX_NAMES} more" if len(others) > levels.MAX_NAMES else ""
-        users = f" (used by {', '.join(others[: levels.MAX_NAMES])}{more})" if others else ""
+        users = f" (used by {levels.format_names(others)})" if others else ""
         found.append(describe_exposure(entry) + users)
     return found
 

@@ -20,9 +20,10 @@ from swarm_agent.model.specs import SwarmSpec
 from swarm_agent.store.view import Reader
 from swarm_client.rules.address_choice import is_public
 
+from .levels import MAX_NAMES, format_names
+
 log = logging.getLogger(__name__)
 
-MAX_NAMES = 20  # hosts that one message names
 REMEDY = "install the package wireguard-go, or use a kernel with WireGuard"
 
 
@@ -48,7 +49,7 @@ def check_change(view: Reader, labels: Mapping[str, str], stored: Mapping[str, s
 
 def _refusal(nodes: Iterable[Node]) -> str:
     unable = sorted(node.display_name + _excuse(node) for node in nodes if not can_encrypt(node))
-    return f"cannot turn encryption on, because {_listed(unable)} cannot encrypt: {REMEDY}" if unable else ""
+    return f"cannot turn encryption on, because {format_names(unable)} cannot encrypt: {REMEDY}" if unable else ""
 
 
 def _excuse(node: Node) -> str:
@@ -168,7 +169,9 @@ def report(view: Reader) -> EncryptionReport:
         waiting_for=waiting,
         problems=sorted(f"{trouble.text}: {trouble.reason}" for trouble in troubles(view)),
         blocked=f"{blocked}: {_opening(cluster.data_path_port or DEFAULT_DATA_PATH_PORT)}" if blocked else "",
-        warning=f"containers' traffic crosses the internet in clear text to {_listed(public)}" if is_exposed else "",
+        warning=f"containers' traffic crosses the internet in clear text to {format_names(public)}"
+        if is_exposed
+        else "",
         refusal=_refusal(nodes) if goal is EncryptionStage.OFF else "",
     )
 
@@ -211,8 +214,3 @@ def _opening(port: int) -> str:
 def _address(node: Node) -> str:
     """The node's address on the data path."""
     return next((use.subnet.partition("/")[0] for use in node.host_uses if use.kind == MEMBER), node.status.addr)
-
-
-def _listed(names: list[str]) -> str:
-    more = f" and {len(names) - MAX_NAMES} more" if len(names) > MAX_NAMES else ""
-    return ", ".join(names[:MAX_NAMES]) + more

@@ -33,12 +33,17 @@ def require(view: Reader, level: int, feature: str) -> None:
     if have >= level:
         return
     behind = sorted(_name(node) for node in view.all(Node) if levels.of_node(node) < level)
-    more = f" and {len(behind) - MAX_NAMES} more" if len(behind) > MAX_NAMES else ""
-    advice = f"upgrade the agent on {', '.join(behind[:MAX_NAMES])}{more}"
+    advice = f"upgrade the agent on {format_names(behind)}"
     raise FailedPrecondition(
         f"{feature} needs feature level {level}, but the cluster has level {have}: "
         + (advice if behind else "the level rises when all nodes have connected to the leader; try again")
     )
+
+
+def format_names(names: list[str]) -> str:
+    """Return the first names for a message, and how many more there are."""
+    more = f" and {len(names) - MAX_NAMES} more" if len(names) > MAX_NAMES else ""
+    return ", ".join(names[:MAX_NAMES]) + more
 
 
 def _name(node: Node) -> str:

@@ -140,9 +140,8 @@ def check_removal(view: Reader, node: Node) -> None:
     owned = [volume for volume in view.find(Volume, node_id=node.id) if volume.node_id == node.id]
     names = sorted(volume.name for volume in owned if not previews.find_owner(view, volume))
     if names and node.spec.labels.get(LABEL) != ABANDON:
-        more = f" and {len(names) - levels.MAX_NAMES} more" if len(names) > levels.MAX_NAMES else ""
         raise FailedPrecondition(
-            f"node {node.display_name} owns the managed volumes {', '.join(names[: levels.MAX_NAMES])}{more}",
+            f"node {node.display_name} owns the managed volumes {levels.format_names(names)}",
             remedy=f"move, recover or remove them with swarm volume, "
             f"or give up their data with: swarm docker node update --label-add {LABEL}={ABANDON} {node.id}",
         )

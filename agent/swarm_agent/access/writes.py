@@ -165,12 +165,9 @@ def _opens_backups(reader: Reader, secret: Secret) -> bool:
 def _keeps_data(old: Any, new: Any) -> bool:
     if isinstance(new, Volume):  # a deployment may only say which host has the data that nobody has chosen yet
         return new.origin is DataOrigin.ADOPT and (old is None or not old.node_id)
-    if (
-        isinstance(new, BackupState)
-        and new.job is not None
-        and (new.job.action is JobAction.RESTORE or new.job.expire_now)
-    ):
-        return old is not None and old.job == new.job
+    job = new.job if isinstance(new, BackupState) else None
+    if job is not None and (job.action is JobAction.RESTORE or job.expire_now):
+        return old is not None and old.job == job
     return new is not None
 
 

@@ -103,11 +103,8 @@ class RemoteContainers:
             task = by_short_name(view, term)
         if task is None:
             return None
-        if task.status.state is TaskState.READY and found[2] in (
-            "/attach",
-            "/wait",
-        ):  # it reports no id before its start
-            return RemoteTarget(task.node_id, task.name)
+        if task.status.state is TaskState.READY and found[2] in ("/attach", "/wait"):
+            return RemoteTarget(task.node_id, task.name)  # it reports no id before its start
         if not task.node_id or not task.container_id:
             raise NotFound(f"task {task.id} has no container (it is {task.status.state})")
         if (method, found[2]) == ("GET", "/json"):

@@ -110,9 +110,8 @@ class JobRun:
         try:
             if (part := self.order.parts[0]).offsite is not None:
                 return [await self._offsite(part, part.offsite, work)]
-            return await (self._act if self.order.parts[0].mirroring is None else self._mirrored)(
-                self.order.parts, work
-            )
+            carry_out = self._act if part.mirroring is None else self._mirrored
+            return await carry_out(self.order.parts, work)
         finally:
             await programs.delete(work)
 

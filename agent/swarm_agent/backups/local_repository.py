@@ -133,9 +133,8 @@ def survey(home: Path) -> dict[str, RepositoryCopy]:
     found = {}
     for path in sorted(home.iterdir()) if home.is_dir() else ():
         with contextlib.suppress(OSError):
-            if (path.name == STATE or NAME.fullmatch(path.name)) and (
-                content := LocalRepository(path).content()
-            ).identity:
+            has_valid_name = path.name == STATE or NAME.fullmatch(path.name)
+            if has_valid_name and (content := LocalRepository(path).content()).identity:
                 ids = [name.removeprefix("snapshots/") for name in content.files if name.startswith("snapshots/")]
                 found[path.name] = RepositoryCopy(
                     identity=content.identity,

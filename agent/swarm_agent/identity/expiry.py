@@ -35,10 +35,8 @@ STORE_INTERVAL = 0.5  # seconds between checks while a manager needs the root fr
 def signer_of(cluster: Cluster, now: datetime.datetime) -> tuple[Authority, str] | None:
     """A root that can sign now, and the link (PEM) that its certificates need. During a rotation the next root comes
     first, because the other managers may have completed the rotation."""
-    following, present = (
-        Authority(cluster.next_ca_cert, cluster.next_ca_key),
-        Authority(cluster.ca_cert, cluster.ca_key),
-    )
+    following = Authority(cluster.next_ca_cert, cluster.next_ca_key)
+    present = Authority(cluster.ca_cert, cluster.ca_key)
     for root, link in ((following, cluster.cross_signed), (present, "")):
         if root.key and authority.is_valid(root.cert, now):
             return root, link

@@ -114,9 +114,7 @@ def at_risk(view: Reader, volume: Volume, gone: Collection[str]) -> VolumeAtRisk
     """What the loss of the nodes in `gone` means for one of their volumes. Pure."""
     bare = VolumeAtRisk(name=volume.name, node_id=volume.node_id, constraints=_unmet_constraints(view, volume, gone))
     state = view.get(BackupState, volume.id)
-    newest = (
-        findings.find_newest_backup(state, volume, _list_surviving(view, state, gone)) if state is not None else None
-    )
+    newest = findings.find_newest_backup(state, volume, _list_surviving(view, state, gone)) if state else None
     backup, mix, note = sets.choose_backup(view, volume, lambda of, _: _list_surviving(view, of, gone))
     bare = replace(bare, mix=mix, note=note)
     if state is not None and state.last is not None and findings.is_older_than_last(state, newest):

@@ -35,9 +35,8 @@ def _marker(root: Path) -> str:
     if not (root / "run/reboot-required").exists():
         return ""
     names = root / "run/reboot-required.pkgs"
-    return (
-        _updated(names.read_text(errors="replace").split() if names.exists() else ()) or "installed updates require it"
-    )
+    packages = names.read_text(errors="replace").split() if names.exists() else ()
+    return _updated(packages) or "installed updates require it"
 
 
 def _kernel(root: Path) -> str:

@@ -65,10 +65,8 @@ def _of_service(name: str, action: str, about: dict[str, str]) -> Iterator[tuple
     if "image.new" in about:
         yield "deploy", f"{name} now uses the image {about['image.new'].partition('@')[0]}"
     if "replicas.new" in about and "replicas.old" in about:
-        yield (
-            "scale",
-            f"{name} was scaled from {about['replicas.old']} to {format_count(int(about['replicas.new']), 'task')}",
-        )
+        tasks = format_count(int(about["replicas.new"]), "task")
+        yield "scale", f"{name} was scaled from {about['replicas.old']} to {tasks}"
     text = _UPDATES.get(about.get("updatestate.new", ""))
     if text:
         yield "deploy", text.format(name)

@@ -64,10 +64,8 @@ def quorum_problem(hosts: Iterable[HostRow], *, has_leader: bool) -> Problem | N
     needed = len(managers) // 2 + 1
     if not has_leader:
         text = "this manager reaches no leader: it can change nothing, and may show an old state"
-        reason = (
-            f"{needed} of {format_count(len(managers), 'manager')} must {'reach each other' if needed > 1 else 'be up'}"
-        )
-        reason += ", and this manager needs a link to their leader" if needed > 1 else ""
+        need = "reach each other, and this manager needs a link to their leader" if needed > 1 else "be up"
+        reason = f"{needed} of {format_count(len(managers), 'manager')} must {need}"
         return Problem(kind="cluster", id="", name="cluster", text=text, reason=reason, severity="bad")
     if up < len(managers) and up <= needed:
         text = "if one more manager fails, nothing can be changed"

@@ -14,10 +14,8 @@ def problems(volume_id: str, name: str, proof: ProofHealth) -> list[Problem]:
         return []
     text, reason = "its backup failed its proof (restore test)", proof.problem
     if proof.failure is None:
-        text, reason = (
-            "the proof (restore test) of its backup is overdue",
-            f"{reason}; start a proof with swarm volume verify {name}",
-        )
+        text = "the proof (restore test) of its backup is overdue"
+        reason += f"; start a proof with swarm volume verify {name}"
     if volume_id == STATE:
         return [Problem(kind="cluster", id=f"{STATE}-proof", name="cluster state", text=text, reason=reason)]
     return [Problem(kind="proof", id=volume_id, name=name, text=text, reason=reason)]

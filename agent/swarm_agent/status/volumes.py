@@ -169,6 +169,6 @@ def _offsite(copy: OffsiteHealth) -> OffsiteRow:
 def _copy(copy: CopyInfo) -> str:
     if copy.keep_until:
         return f"{copy.hostname} keeps the copy from before a move until {copy.keep_until[:10]}"
-    return (
-        f"{copy.hostname} keeps a copy that was set aside" if copy.id else f"{copy.hostname} has a volume of this name"
-    )
+    if copy.id:
+        return f"{copy.hostname} keeps a copy that was set aside"
+    return f"{copy.hostname} has a volume of this name"

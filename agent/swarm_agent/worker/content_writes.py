@@ -48,9 +48,6 @@ def written(copy: Path, target: str, labels: Mapping[str, str]) -> Iterator[str]
     noted = msgspec.json.decode(_note_of(copy).read_bytes(), type=Stamps)
     for path, stamp in _stamps(copy):
         is_new_and_empty = path not in noted and not stamp[0]  # such as the engine's mount points
-        if (
-            noted.get(path) != stamp
-            and not is_new_and_empty
-            and not is_in_scratch(labels, full := posixpath.join(target, shown(path)))
-        ):
+        is_written = noted.get(path) != stamp and not is_new_and_empty
+        if is_written and not is_in_scratch(labels, full := posixpath.join(target, shown(path))):
             yield full

@@ -105,12 +105,8 @@ def _health(container: Container) -> HealthState:
 def describe_failed_probe(container: Container) -> list[str]:
     """Return the last output and the exit code of the health check, if the container is about to be stopped for it."""
     health = container.state.health
-    if (
-        health is None
-        or not health.log
-        or not container.state.running
-        or _health(container) is not HealthState.UNHEALTHY
-    ):
+    is_failing = container.state.running and _health(container) is HealthState.UNHEALTHY
+    if health is None or not health.log or not is_failing:
         return []
     probe = health.log[-1]
     lines = list(filter(str.strip, probe.output.splitlines()))[-PROBE_LINES:]

@@ -134,12 +134,8 @@ class BackupLoop(SingleLoop):
 
         peer = next((it.keeper for it in progress.results if it.volume_id == volume.id), "") if progress else ""
         since = self._waiting.pop(volume.id, self._clock())
-        if (
-            state.job
-            and peer
-            and read_digest(peer) != read_digest(state.job.node_id)
-            and self._clock() - since < REPORT_LAG
-        ):
+        is_peer_behind = state.job and peer and read_digest(peer) != read_digest(state.job.node_id)
+        if is_peer_behind and self._clock() - since < REPORT_LAG:
             self._waiting[volume.id] = since
         return volume.id in self._waiting
 

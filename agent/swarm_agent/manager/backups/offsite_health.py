@@ -96,15 +96,12 @@ def _judge_copy(view: Reader, setting: Offsite, state: BackupState, now: int) ->
         return "failed", copy.error
     if copy.foreign_at > setting.claimed_at:
         return "failed", (
-            f"another cluster wrote to {setting.repository} at {copy.foreign_at[:16]}Z, "
-            f"so a restore may use that cluster's "
-            "data; turn the off-site copy off in one cluster, and run swarm offsite resume in the other"
+            f"another cluster wrote to {setting.repository} at {copy.foreign_at[:16]}Z, so a restore may use that "
+            "cluster's data; turn the off-site copy off in one cluster, and run swarm offsite resume in the other"
         )
     if state.id == STATE and state.failure is not None and offsite_steps.needs_state_backup(view, state):
-        return (
-            "failed",
-            f"the off-site copy needs a new backup of the cluster state, but that backup failed: {state.failure.error}",
-        )
+        error = state.failure.error
+        return "failed", f"the off-site copy needs a new backup of the cluster state, but that backup failed: {error}"
     if offsite_steps.is_lacking(view, state):
         since = copy.behind_since or state.updated_at
         if now > parse_rfc3339(since) + (GRACE_WHILE_RUNNING if copy.job is not None else GRACE):

@@ -78,12 +78,8 @@ def describe_lost_backups(state: BackupState, name: str, hostname: str) -> str:
     if not (kept := _describe_local_backups(state, name, hostname)):
         return ""
     has_others = any(it.series == state.series and it.hostname != hostname for it in state.snapshots)
-    advice = (
-        ""
-        if has_others
-        else f"; the volume has no other backups, so back it up on another host: swarm volume backup {name}"
-    )
-    return f"{kept}; they stay there, and are lost if the host is removed{advice}"
+    advice = f"; the volume has no other backups, so back it up on another host: swarm volume backup {name}"
+    return f"{kept}; they stay there, and are lost if the host is removed{'' if has_others else advice}"
 
 
 def _describe_local_backups(state: BackupState, name: str, hostname: str) -> str:

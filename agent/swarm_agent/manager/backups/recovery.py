@@ -132,12 +132,9 @@ def _find_intact_node(view: Reader, volume: Volume) -> str:
 
 
 def _find_newest_backup(view: Reader, volume: Volume) -> Snapshot | None:
-    state = view.get(BackupState, volume.id)
-    return (
-        findings.find_newest_backup(state, volume, findings.list_readable_backups(view, state, volume))
-        if state
-        else None
-    )
+    if (state := view.get(BackupState, volume.id)) is None:
+        return None
+    return findings.find_newest_backup(state, volume, findings.list_readable_backups(view, state, volume))
 
 
 def _find_required_reader(view: Reader, volume: Volume, snapshot: Snapshot | None) -> str:

@@ -164,11 +164,9 @@ def describe_problem(state: BackupState) -> str:
 
 def describe_risk(view: Reader, state: BackupState, volume: Volume) -> str:
     """Return a warning if the last backup would be lost with the volume's owner, or ""."""
-    if (
-        state.plan.repository != CLUSTER
-        or state.last is None
-        or find_holders(view, state, state.last) - {volume.node_id}
-    ):
+    if state.plan.repository != CLUSTER or state.last is None:
+        return ""
+    if find_holders(view, state, state.last) - {volume.node_id}:
         return ""
     if offsite.is_covered(view, state) and not offsite.is_behind(state):
         return ""

@@ -124,13 +124,10 @@ def _choose_backup(view: Reader, volume: Volume, state: BackupState, request: Vo
     hint, term = f"see swarm volume backups {volume.name}", request.snapshot
     listed = [*state.snapshots, *offsite.list_snapshots(view, state)]
     searched = []
-    if (
-        findings.get_current_search(view, state, volume) is not None
-    ):  # those of the chosen node first, so that it can read them
+    if findings.get_current_search(view, state, volume) is not None:
         node_id = recovery.find_ready_node(view, request.node).id if request.node else ""
-        searched = findings.list_readable_backups(view, state, volume, node_id) + findings.list_readable_backups(
-            view, state, volume
-        )
+        on_node = findings.list_readable_backups(view, state, volume, node_id)  # first, so that the node can read them
+        searched = on_node + findings.list_readable_backups(view, state, volume)
     elif state.last is not None and state.last.repository:
         listed.append(state.last)
     if not term:

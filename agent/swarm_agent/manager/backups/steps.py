@@ -93,14 +93,11 @@ def declare_state(tx: Tx, plan: BackupPlan | None) -> None:
     if plan is None:
         tx.delete(BackupState, STATE)
     elif known is None:
-        tx.create(
-            BackupState(id=STATE, plan=plan, series=tx.all(Cluster)[0].id, scheduled_to=tx.now, covered_to=tx.now)
-        )
+        cluster_id = tx.all(Cluster)[0].id
+        tx.create(BackupState(id=STATE, plan=plan, series=cluster_id, scheduled_to=tx.now, covered_to=tx.now))
     else:
-        state = (
-            apply_labels(known, cluster_state.make_state_volume(tx, known), cluster_state.make_coverage(plan), tx.now)
-            or known
-        )
+        volume = cluster_state.make_state_volume(tx, known)
+        state = apply_labels(known, volume, cluster_state.make_coverage(plan), tx.now) or known
         tx.update(former_keep.remember_rules(tx, known, state))
 
 

@@ -68,6 +68,5 @@ class Clocks:
 def _sentence(ahead: float, other: str) -> str:
     units = (("day", 86400), ("hour", 3600), ("minute", 60))
     unit, length = next((it for it in units if abs(ahead) >= 0.95 * it[1]), ("second", 1))
-    return (
-        f"it is about {format_count(round(abs(ahead) / length), unit)} {'ahead of' if ahead > 0 else 'behind'} {other}"
-    )
+    direction = "ahead of" if ahead > 0 else "behind"
+    return f"it is about {format_count(round(abs(ahead) / length), unit)} {direction} {other}"

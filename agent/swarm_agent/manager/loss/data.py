@@ -61,10 +61,8 @@ def of_managers(run: LossSimulation) -> Iterator[LossFinding]:
 
 def _of_state(run: LossSimulation) -> LossFinding:
     if backup := surviving_backup(run, STATE):
-        text, remedy = (
-            f"the cluster's state {_backup_text(run, backup)}",
-            f"after the loss, run {recovery_command(run)}",
-        )
+        text = f"the cluster's state {_backup_text(run, backup)}"
+        remedy = f"after the loss, run {recovery_command(run)}"
         if doubt := _doubt(run, STATE, backup):
             cost = "perhaps the cluster's state"
             return LossFinding("state", "", BAD, f"{text}, but {doubt}", _prove_again(STATE), cost)

@@ -54,10 +54,8 @@ def predict(
     unchecked, worst = len(nodes) - len(hosts), hosts[0].severity if hosts else WARNING
     summary = _summary(hosts, stack, is_all=only is None and not unchecked)
     if unchecked:
-        summary, worst = (
-            f"{summary}; {format_count(unchecked, 'host was', 'hosts were')} not checked",
-            min(worst, WARNING, key=SEVERITIES.index),
-        )
+        summary += f"; {format_count(unchecked, 'host was', 'hosts were')} not checked"
+        worst = min(worst, WARNING, key=SEVERITIES.index)
     return LossReport(worst, summary, hosts, unchecked, only is None and _lacks_offsite_copy(tables, users, now))
 
 

@@ -96,16 +96,12 @@ def health(view: Reader, volume_id: str, now: int, uses: dict[str, Coverage] | N
     word, problem = "ok" if state.proven else "waiting" if every else "off", ""
     if state.failure is not None:
         backup = f"backup {state.failure.snapshot.id[:8]}" if state.failure.snapshot else "the newest backup"
-        word, problem = (
-            "failed",
-            f"{backup} failed its proof (restore test): {state.failure.reason}; try again with {again}",
-        )
+        word = "failed"
+        problem = f"{backup} failed its proof (restore test): {state.failure.reason}; try again with {again}"
     elif every and now > owed_at(state, every) + GRACE:
         why = f": {state.last.reason}" if state.last is not None and state.postponements else ""
-        word, problem = (
-            "overdue",
-            f"the proof (restore test) that was due on {rfc3339(owed_at(state, every))[:10]} is missing{why}",
-        )
+        word = "overdue"
+        problem = f"the proof (restore test) that was due on {rfc3339(owed_at(state, every))[:10]} is missing{why}"
     return ProofHealth(
         state=word,
         problem=problem,

@@ -35,11 +35,9 @@ def parts_of_address(url: str) -> list[str]:
 def _values_in(line: str) -> list[str]:
     """A secret can be a whole settings file. Its plain words, such as `true`, must stay readable in a reason."""
     values = [line.partition("=")[2], *_VALUES.findall(line)]
-    return (
-        values
-        if _PRIVATE.search(line) or "://" in line
-        else [one for one in values if not one.isalpha() or len(one) > 11]
-    )
+    if _PRIVATE.search(line) or "://" in line:
+        return values
+    return [one for one in values if not one.isalpha() or len(one) > 11]
 
 
 class Redactor:

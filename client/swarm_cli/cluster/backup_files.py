@@ -163,9 +163,9 @@ def copy_backup(client: Client, console: Console, source: str, target: str, snap
     if not yes:
         _ask_for_name(plan.target)
     done = backup_reads.copy_backup(jobs, plan)
-    console.print(f"{done.name} on {done.hostname} holds {plan.backup} of {source}")
-    console.print(f"Its former data is set aside; see `swarm volume inspect {done.name}`.")
-    await_tasks(client, console, [done.name], "the backup is copied")
+    console.print(f"{done['Name']} on {done['Hostname']} holds {plan.backup} of {source}")
+    console.print(f"Its former data is set aside; see `swarm volume inspect {done['Name']}`.")
+    await_tasks(client, console, [done["Name"]], "the backup is copied")
 
 
 def _ask_for_name(target: str) -> None:

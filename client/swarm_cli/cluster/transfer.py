@@ -132,8 +132,8 @@ def import_(
     except ClientError as error:
         later = f"swarm volume adopt {name} {host['ID']} --copy {unpacked.copy} --force"
         raise ClientError(f"{error.text}. The files are on the host; to use them, run: {later}") from None
-    done = volume_changes.await_arrival(client, adopted)
-    console.print(f"{name} on {done.hostname} holds {format_size(unpacked.size)}, which belong to user {unpacked.uid}")
+    hostname = volume_changes.await_arrival(client, adopted)["Hostname"]
+    console.print(f"{name} on {hostname} holds {format_size(unpacked.size)}, which belong to user {unpacked.uid}")
     if unpacked.former_uid not in (0, unpacked.uid) and not owner:
         console.print(f"Warning: the former data belonged to user {unpacked.former_uid}. See --owner.")
     try:

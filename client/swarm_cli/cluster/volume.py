@@ -13,7 +13,6 @@ from __future__ import annotations
 
 import json
 import time
-from dataclasses import replace
 
 import msgspec
 from rich.console import Console
@@ -26,13 +25,13 @@ from swarm_cli.arguments import add_allow_mix
 from swarm_cli.questions import add_yes, ask_on_terminal
 from swarm_cli.table import TextTable
 from swarm_cli.verbs import Commands, add_group, add_json, add_verb
-from swarm_client.api import polling
+from swarm_client.api import polling, schema
 from swarm_client.api.client import Client
 from swarm_client.api.schema import Backups
 from swarm_client.resources import volume_changes
 from swarm_client.resources.cluster import read_labels, set_labels
 from swarm_client.resources.kills import KillWatch
-from swarm_client.resources.volume_changes import Move, Volume, await_arrival, await_group
+from swarm_client.resources.volume_changes import await_arrival, await_group
 from swarm_client.resources.volumes import PATH, make_volume_path
 from swarm_client.rules.words import format_size, format_stamp
 
@@ -169,7 +168,7 @@ def _state(volume: VolumeInfo) -> str:
     return f"moving to {volume.move.target}: {_progress(volume.move)}" if volume.move is not None else volume.state
 
 
-def _progress(move: MoveInfo | Move) -> str:
+def _progress(move: MoveInfo) -> str:
     amount = f" {format_size(move.copied)} of {format_size(move.size)}" if move.phase == MovePhase.COPY else ""
     if move.expected_stop:
         amount += f"; the last copy should take {duration_text(move.expected_stop)}"
@@ -185,45 +184,45 @@ def move(client: Client, console: Console, name: str, node: str, cancel: bool, d
     The move continues if you interrupt the command."""
     if cancel:
         kept = volume_changes.cancel_move(client, name)
-        console.print(f"the move is cancelled; volume {name} stays on {kept.hostname}")
+        console.print(f"the move is cancelled; volume {name} stays on {kept['Hostname']}")
         if not detach:
-            await_tasks(client, console, [it.name for it in await_group(client, kept)], "the move is cancelled")
+            await_tasks(client, console, [it["Name"] for it in await_group(client, kept)], "the move is cancelled")
         return
     kills, volume = KillWatch(client), volume_changes.start_move(client, name, node)
-    if volume.move is None:
-        console.print(f"volume {name} is already on {volume.hostname}")
-        if volume.state == VolumeState.ARRIVING and not detach:
+    if (started := volume.get("Move")) is None:
+        console.print(f"volume {name} is already on {volume['Hostname']}")
+        if volume["State"] == VolumeState.ARRIVING and not detach:
             _await_arrival(client, console, volume)
         return
-    console.print(f"moving volume {name} from {volume.move.source} to {volume.move.target}")
-    if volume.move_warning:
-        console.print(f"warning: {volume.move_warning}")
+    console.print(f"moving volume {name} from {started['Source']} to {started['Target']}")
+    if warning := volume.get("MoveWarning"):
+        console.print(f"warning: {warning}")
     if not detach:
-        _watch_move(client, console, name, volume.move)
-        for text in kills.list_warnings(host=volume.move.source):
+        _watch_move(client, console, name, started)
+        for text in kills.list_warnings(host=started["Source"]):
             console.print(f"warning: {text}")
-        _await_arrival(client, console, replace(volume, generation=volume.generation + 1, last_move=volume.move))
+        _await_arrival(client, console, {**volume, "Generation": volume["Generation"] + 1, "LastMove": started})
 
 
-def _await_arrival(client: Client, console: Console, volume: Volume) -> None:
+def _await_arrival(client: Client, console: Console, volume: schema.VolumeInfo) -> None:
     """Wait for this generation of the volume, for the other volumes of its last move, and for their tasks."""
-    done = f"volume {volume.name} is on {await_arrival(client, volume).hostname}"
+    done = f"volume {volume['Name']} is on {await_arrival(client, volume)['Hostname']}"
     group = await_group(client, volume)
-    for other in (it for it in group if it.name != volume.name):
-        console.print(f"volume {other.name} has moved too, because volumes that share a task stay together")
+    for other in (it for it in group if it["Name"] != volume["Name"]):
+        console.print(f"volume {other['Name']} has moved too, because volumes that share a task stay together")
     console.print(done)
-    for it in (it for it in group if it.backup_warning):
-        console.print(f"warning: volume {it.name}: {it.backup_warning}")
-    await_tasks(client, console, [it.name for it in group], done)
+    for it in (it for it in group if it.get("BackupWarning")):
+        console.print(f"warning: volume {it['Name']}: {it['BackupWarning']}")
+    await_tasks(client, console, [it["Name"] for it in group], done)
 
 
-def _watch_move(client: Client, console: Console, name: str, started: Move) -> None:
+def _watch_move(client: Client, console: Console, name: str, started: schema.MoveInfo) -> None:
     """Print the progress until the commit. Raises ClientError if the move fails."""
     shown, shown_at = started, time.monotonic()
     for progress in volume_changes.follow_move(client, name, started):
-        if progress.phase != shown.phase or (progress != shown and time.monotonic() - shown_at >= PROGRESS_EVERY):
+        if progress["Phase"] != shown["Phase"] or (progress != shown and time.monotonic() - shown_at >= PROGRESS_EVERY):
             shown, shown_at = progress, time.monotonic()
-            console.print(_progress(shown))
+            console.print(_progress(msgspec.convert(shown, MoveInfo)))
 
 
 def adopt(
@@ -233,7 +232,7 @@ def adopt(
     owner has left and joined again, to accept a changed disk, or to go back to an old copy.
     No data is deleted. The command returns when the tasks run."""
     adopted = volume_changes.adopt_volume(client, name, node, copy=copy, empty=empty, force=force, allow_mix=allow_mix)
-    done = f"volume {name} is on {await_arrival(client, adopted).hostname}"
+    done = f"volume {name} is on {await_arrival(client, adopted)['Hostname']}"
     console.print(done)
     await_tasks(client, console, [name], done)
 

@@ -14,7 +14,6 @@ from swarm_cli.output import Output
 from swarm_cli.questions import add_yes, ask_on_terminal
 from swarm_cli.session import Session
 from swarm_client.api import caller
-from swarm_client.api.answers import to_json
 from swarm_client.api.errors import ClientError
 from swarm_client.compose.env_import import read_imported_values
 from swarm_client.compose.finding import find_working_folder
@@ -177,14 +176,15 @@ def list_names(session: Session, output: Output, is_all: bool, form: str) -> Non
     if stack and not entries:
         check_name(session, stack)
     if form == "json":
-        output.json(
-            [{key: to_json(it)[key] for key in ("Stack", "Name", "UpdatedAt", "User", "Files")} for it in entries]
-        )
+        output.json([{key: it[key] for key in ("Stack", "Name", "UpdatedAt", "User", "Files")} for it in entries])
     elif entries:
         first = 1 if stack else 0
-        rows = [(it.stack, it.name, format_local_time(it.updated_at), it.user, ", ".join(it.files)) for it in entries]
+        rows = [
+            (it["Stack"], it["Name"], format_local_time(it["UpdatedAt"]), it["User"], ", ".join(it["Files"]))
+            for it in entries
+        ]
         output.table(("STACK", "NAME", "SET", "BY", "FILES")[first:], (row[first:] for row in rows))
-        if expiry := entries[0].expires_at:
+        if expiry := entries[0].get("ExpiresAt"):
             output.aside(f"The stack is gone. They expire after {format_local_time(expiry)}, unless you set a new one.")
     else:
         output.aside(f"No variable is stored for {stack or 'any stack'}")

@@ -13,11 +13,10 @@ import swarm_client
 from swarm_agent.model.backup import backup_api, backups, offsite, proofs, reads
 from swarm_agent.model.host import survey
 from swarm_agent.model.stack import access, deployments, variables
-from swarm_agent.model.volume import volume_api
 from swarm_client.operations import access as access_keys
 from swarm_client.operations import backup_reads, volume_proof, volume_recovery
 from swarm_client.operations import offsite as offsite_copies
-from swarm_client.resources import backup_jobs, backup_lists, origins, stack_variables, variable_history, volume_changes
+from swarm_client.resources import backup_jobs, backup_lists, origins, variable_history
 from swarm_client.resources.inputs import Inputs
 from swarm_client.resources.survey import HostSurvey
 
@@ -31,9 +30,7 @@ STRUCTS = {
     HostSurvey: survey.HostSurvey,
     offsite_copies.Change: offsite.OffsiteChange,
     offsite_copies.Status: offsite.OffsiteStatus,
-    stack_variables.ListedVariable: variables.Variable,
     variable_history.Record: variables.VariableRecord,
-    volume_changes.Volume: volume_api.VolumeInfo,
     volume_proof.Proof: proofs.ProofOutcome,
     volume_recovery.LostVolume: backup_api.Recovery,
 }

@@ -64,11 +64,21 @@ history:
 from ..module_utils.declare import Declaration
 from ..module_utils.swarm_client.api.client import CONNECTION_SPEC
 from ..module_utils.swarm_client.api.errors import ClientError
+from ..module_utils.swarm_client.api.schema import Variable
 from ..module_utils.swarm_client.resources import variable_history
 from ..module_utils.swarm_client.resources.stack_variables import list_variables
 from ..module_utils.swarm_module import SwarmModule
 
-KEYS = ("stack", "name", "updated_at", "user", "files")
+
+def summarize_variable(it: Variable) -> dict[str, object]:
+    """Return a variable in the format that this module returns."""
+    return {
+        "stack": it["Stack"],
+        "name": it["Name"],
+        "updated_at": it["UpdatedAt"],
+        "user": it["User"],
+        "files": it["Files"],
+    }
 
 
 def main() -> None:
@@ -89,7 +99,7 @@ def main() -> None:
             result["history"] = [it.summarize() for it in records]
     except ClientError as error:
         module.fail_json(msg=str(error))
-    module.exit_json(changed=False, variables=[{key: getattr(it, key) for key in KEYS} for it in found], **result)
+    module.exit_json(changed=False, variables=list(map(summarize_variable, found)), **result)
 
 
 if __name__ == "__main__":

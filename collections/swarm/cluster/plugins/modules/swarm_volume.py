@@ -210,7 +210,7 @@ actions:
 from typing import Any
 
 from ..module_utils.declare import Declaration, run_and_exit
-from ..module_utils.swarm_client.api.answers import Json, parse_answer
+from ..module_utils.swarm_client.api.answers import Json
 from ..module_utils.swarm_client.api.client import CONNECTION_SPEC
 from ..module_utils.swarm_client.api.errors import ClientError
 from ..module_utils.swarm_client.api.objects import list_nodes
@@ -449,9 +449,11 @@ class ManagedVolume(Declaration):
         self.warnings += [f"volume {self.name}: {volume['Problem']}"] if volume.get("Problem") else []
 
     def _await_tasks(self, volume: VolumeInfo) -> None:
-        group = volume_changes.await_group(self.client, parse_answer(volume_changes.Volume, volume), self.wait_timeout)
+        group = volume_changes.await_group(self.client, volume, self.wait_timeout)
         done = f"volume {self.name} is on {volume['Hostname']}"
-        self.warnings += volume_changes.require_tasks(self.client, [it.name for it in group], done, self.wait_timeout)
+        self.warnings += volume_changes.require_tasks(
+            self.client, [it["Name"] for it in group], done, self.wait_timeout
+        )
 
     def _remove(self, verb: str, meanwhile: str, keep_data: bool) -> None:
         volume = self.find()

@@ -6,6 +6,7 @@ import contextlib
 import json
 from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
+from typing import cast
 
 from ..api.answers import Json, parse_answer
 from ..api.client import Client
@@ -213,10 +214,8 @@ def _skip_incomplete_sets(jobs: Jobs, name: str, wanted: Backup) -> Backup:
     return max(earlier, key=lambda it: (it.number, it.time))
 
 
-def copy_backup(jobs: Jobs, plan: CopyPlan) -> volume_changes.Volume:
+def copy_backup(jobs: Jobs, plan: CopyPlan) -> VolumeInfo:
     """Replace the target's data, and wait until its host has installed the copy."""
     request = {"Into": plan.target, "ReplaceGeneration": plan.generation}
-    adopted = parse_answer(
-        volume_changes.Volume, _start_reading(jobs, plan.source, "copy", plan.backup, request).await_result()
-    )
+    adopted = cast(VolumeInfo, _start_reading(jobs, plan.source, "copy", plan.backup, request).await_result())
     return volume_changes.await_arrival(jobs.client, adopted, jobs.timeout)

@@ -78,7 +78,7 @@ def _warn_of_other_stacks(client: Client, stack: str, unset: set[str]) -> list[s
     """Return a warning if other stacks store the missing variables.
 
     The folder may have another name here, or the stack's name may come from a `.env` that this machine lacks."""
-    others = ", ".join(dict.fromkeys(it.stack for it in list_variables(client) if it.name in unset))
+    others = ", ".join(dict.fromkeys(it["Stack"] for it in list_variables(client) if it["Name"] in unset))
     text = (
         f"stack {stack} has no stored variables, but some that it lacks are stored for {others}. If you mean that "
         f"stack, name it with --project-name. To copy them, use `swarm env import --from STACK`."

@@ -8,7 +8,7 @@ import json
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from ..api.answers import Json, parse_answer
+from ..api.answers import Json
 from ..api.client import Client
 from ..api.errors import ApiError, ClientError
 from ..api.levels import lacks_call
@@ -28,19 +28,6 @@ class Stored:
     files: Sequence[str] = ()
 
 
-@dataclass(frozen=True)
-class ListedVariable:
-    """A stored variable without its value. `user` has set it last."""
-
-    stack: str
-    name: str
-    created_at: str
-    updated_at: str
-    user: str
-    files: list[str]
-    expires_at: str = ""  # the earliest time, if its stack is gone
-
-
 Variables = Mapping[str, Stored]
 
 
@@ -48,9 +35,9 @@ def _read_list(client: Client, path: str) -> list[Variable]:
     return list(client.find(path) or ())  # agents before 0.7 keep none
 
 
-def list_variables(client: Client, stack: str = "") -> list[ListedVariable]:
+def list_variables(client: Client, stack: str = "") -> list[Variable]:
     """Return the variables of a stack, or of all stacks, without their values."""
-    return [parse_answer(ListedVariable, it) for it in _read_list(client, f"{PATH}/{stack}" if stack else PATH)]
+    return _read_list(client, f"{PATH}/{stack}" if stack else PATH)
 
 
 def read_variables(client: Client, stack: str) -> dict[str, Stored]:

@@ -3,15 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping
-from dataclasses import dataclass
 from functools import partial
-from typing import Any
+from typing import Any, cast
 
-from ..api.answers import parse_answer
 from ..api.client import Client
 from ..api.errors import ApiError, ClientError
 from ..api.polling import FOREVER, PATIENCE, Tell, ignore, poll, read_patiently, retry_request
-from ..api.schema import Backups, VolumeInfo
+from ..api.schema import Backups, MoveInfo, VolumeInfo
 from ..rules.remedies import advise_verb
 from ..rules.words import format_age
 from . import volumes
@@ -26,42 +24,6 @@ REJECTED_FOR = 15.0  # seconds in which a host of an earlier release may try aga
 STARTING, BLOCKED, FAILED = "starting", "blocked", "failed"
 
 
-@dataclass(frozen=True)
-class Move:
-    """`source` and `target` are hostnames. A move that ended without an `error` succeeded."""
-
-    id: str
-    source: str = ""
-    target: str = ""
-    phase: str = ""
-    copied: int = 0
-    size: int = 0
-    expected_stop: float = 0.0
-    error: str = ""
-
-
-@dataclass(frozen=True)
-class FailedArrival:
-    generation: int = 0
-    reason: str = ""
-
-
-@dataclass(frozen=True)
-class Volume:
-    """The fields of a managed volume that the waiting functions need. `hostname` is its owner's."""
-
-    name: str
-    state: str
-    hostname: str = ""
-    generation: int = 0
-    problem: str = ""
-    move: Move | None = None
-    last_move: Move | None = None
-    failed_arrival: FailedArrival | None = None
-    move_warning: str = ""
-    backup_warning: str = ""
-
-
 def adopt_volume(
     client: Client,
     name: str,
@@ -72,14 +34,13 @@ def adopt_volume(
     force: bool = False,
     generation: int | None = None,
     allow_mix: bool = False,
-) -> Volume:
+) -> VolumeInfo:
     """Make a node's data the volume's data. The leader refuses if the volume no longer has `generation`, so give
     it whenever the user has agreed to a plan."""
     consent = {"Force": force} if generation is None else {"Force": force, "Generation": generation}
     consent |= {"AllowMix": True} if allow_mix else {}
-    return parse_answer(
-        Volume, client.post(make_volume_path(name, "adopt"), {"Node": node, "Copy": copy, "Empty": empty, **consent})
-    )
+    request = {"Node": node, "Copy": copy, "Empty": empty, **consent}
+    return cast(VolumeInfo, client.post(make_volume_path(name, "adopt"), request))
 
 
 def remove_node(client: Client, node_id: str, *, abandon: bool, force: bool = False) -> None:
@@ -95,20 +56,20 @@ def remove_node(client: Client, node_id: str, *, abandon: bool, force: bool = Fa
         raise
 
 
-def adopt_copy(client: Client, name: str, node: str, copy: str, generation: int | None = None) -> Volume:
+def adopt_copy(client: Client, name: str, node: str, copy: str, generation: int | None = None) -> VolumeInfo:
     """Adopt a node's new copy, or with "" its engine's volume. The leader knows it after the node's next report."""
     adopt = partial(adopt_volume, client, name, node, copy=copy, force=True, generation=generation)
     return retry_request(adopt, lambda error: error.status == 404, PATIENCE)
 
 
-def start_move(client: Client, name: str, node: str) -> Volume:
+def start_move(client: Client, name: str, node: str) -> VolumeInfo:
     """Start a move. Without `node`, the leader chooses the target. A move to the owner changes nothing."""
-    return parse_answer(Volume, client.post(make_volume_path(name, "move"), {"Node": node}))
+    return cast(VolumeInfo, client.post(make_volume_path(name, "move"), {"Node": node}))
 
 
-def cancel_move(client: Client, name: str) -> Volume:
+def cancel_move(client: Client, name: str) -> VolumeInfo:
     """Abort the running move."""
-    return parse_answer(Volume, client.delete(make_volume_path(name, "move")))
+    return cast(VolumeInfo, client.delete(make_volume_path(name, "move")))
 
 
 def start_removal(client: Client, name: str, *, keep_data: bool) -> None:
@@ -125,60 +86,61 @@ def _read_route(client: Client, name: str, action: str = "") -> Any:
     return read_patiently(lambda: client.find(path), remedy) or {}
 
 
-def _poll_volume(client: Client, name: str, timeout: float) -> Iterator[tuple[float, Volume | None]]:
+def _poll_volume(client: Client, name: str, timeout: float) -> Iterator[tuple[float, VolumeInfo]]:
     for waited in poll(timeout, POLL):
-        found: VolumeInfo = _read_route(client, name)
-        yield waited, parse_answer(Volume, found) if found else None
+        yield waited, _read_route(client, name)
 
 
-def follow_move(client: Client, name: str, started: Move) -> Iterator[Move]:
+def follow_move(client: Client, name: str, started: MoveInfo) -> Iterator[MoveInfo]:
     """Yield a move's progress until its commit. Raises ClientError if it fails."""
     for _waited, volume in _poll_volume(client, name, FOREVER):
-        if volume is None or volume.move is None or volume.move.id != started.id:
+        if volume.get("Move", {}).get("ID") != started["ID"]:
             break
-        yield volume.move
-    last = volume.last_move if volume is not None else None
-    if last is None or last.id != started.id:
+        yield volume["Move"]
+    last = volume.get("LastMove", {})
+    if last.get("ID") != started["ID"]:
         raise ClientError(
             "the move's result is unknown, because the volume has changed again",
             remedy=f"see {advise_verb(f'volume inspect {name}')}",
         )
-    if last.error:
-        raise ClientError(f"the move failed, and volume {name} stays on {last.source}: {last.error}")
+    if error := last.get("Error"):
+        raise ClientError(f"the move failed, and volume {name} stays on {last['Source']}: {error}")
 
 
-def await_arrival(client: Client, wanted: Volume, timeout: float = FOREVER) -> Volume:
+def await_arrival(client: Client, wanted: VolumeInfo, timeout: float = FOREVER) -> VolumeInfo:
     """Wait until the owner has installed this generation of the volume. Raises ClientError if it cannot."""
-    name = wanted.name
+    name = wanted["Name"]
     for waited, volume in _poll_volume(client, name, timeout):
-        if volume is None:
+        if not volume:
             raise ClientError(f"volume {name} was removed")
-        if volume.state == "ready" and volume.generation == wanted.generation:
+        state, problem = volume["State"], volume.get("Problem")
+        if state == "ready" and volume["Generation"] == wanted["Generation"]:
             return volume
-        if (failure := volume.failed_arrival) is not None and failure.generation >= wanted.generation:
-            back = f"; volume {name} goes back to its former data on {volume.hostname}"
-            raise ClientError(failure.reason + (back if volume.generation > failure.generation else ""))
-        if volume.state in ("ready", "moving"):
+        if (failure := volume.get("FailedArrival")) and failure["Generation"] >= wanted["Generation"]:
+            back = f"; volume {name} goes back to its former data on {volume['Hostname']}"
+            raise ClientError(failure["Reason"] + (back if volume["Generation"] > failure["Generation"] else ""))
+        if state in ("ready", "moving"):
             return volume
-        if volume.state != "arriving" or (volume.problem and waited > PROBLEM_FOR):
-            raise ClientError(volume.problem or f"volume {name} is {volume.state}")
+        if state != "arriving" or (problem and waited > PROBLEM_FOR):
+            raise ClientError(problem or f"volume {name} is {state}")
     raise ClientError(f"volume {name} has not arrived on its new owner after {timeout:g} s")
 
 
-def await_group(client: Client, volume: Volume, timeout: float = FOREVER) -> list[Volume]:
+def await_group(client: Client, volume: VolumeInfo, timeout: float = FOREVER) -> list[VolumeInfo]:
     """Wait for the other volumes of this volume's last move. Returns all volumes of that move."""
-    move_id = volume.last_move.id if volume.last_move is not None else None
-    listed = [parse_answer(Volume, found) for found in volumes.list_managed_volumes(client)]
-    group = [it for it in listed if it.name == volume.name or (it.last_move is not None and it.last_move.id == move_id)]
-    return [await_arrival(client, it, timeout) if it.state == "arriving" else it for it in group]
+    move_id, listed = volume.get("LastMove", {}).get("ID"), volumes.list_managed_volumes(client)
+    group = [
+        it for it in listed if it["Name"] == volume["Name"] or ("LastMove" in it and it["LastMove"]["ID"] == move_id)
+    ]
+    return [await_arrival(client, it, timeout) if it["State"] == "arriving" else it for it in group]
 
 
 def await_removal(client: Client, name: str, timeout: float) -> None:
     """Wait until the hosts have removed or released the volume. Raises ClientError."""
     for _waited, volume in _poll_volume(client, name, timeout):
-        if volume is None or volume.state not in ("removing", "releasing"):
+        if volume.get("State") not in ("removing", "releasing"):
             return
-        obstacle = volume.problem or f"it is {volume.state}"
+        obstacle = volume.get("Problem") or f"it is {volume['State']}"
     raise ClientError(f"volume {name} is not removed after {timeout:g} s: {obstacle}; the hosts keep trying")
 
 

@@ -10,9 +10,10 @@ from collections.abc import Iterator
 from dataclasses import replace
 from datetime import datetime
 
+from ...api.schema import Variable
 from ...resources import inputs
 from ...resources.origins import Entry
-from ...resources.stack_variables import ListedVariable, Variables
+from ...resources.stack_variables import Variables
 from ...rules.findings import Finding
 from ..changes import Plan
 from ..desired import STAND_IN_HEADER
@@ -27,7 +28,7 @@ _WITH_VALUES = ("variable ", "label ", "command", "entrypoint", "healthcheck")
 
 
 def check_comebacks(
-    state: State, plan: Plan, variables: Variables, listed: list[ListedVariable], restored: Entry
+    state: State, plan: Plan, variables: Variables, listed: list[Variable], restored: Entry
 ) -> Iterator[Finding]:
     """Yield what comes back. `listed` has the times of the stored variables, and `restored` is the entry
     of the history that the plan restores."""
@@ -72,11 +73,11 @@ def _find_secrets(present: Parts, former: Parts, running: Entry) -> Iterator[str
             yield part.partition(" ")[2]
 
 
-def _find_rotated_variables(listed: list[ListedVariable], restored: Entry) -> set[str]:
+def _find_rotated_variables(listed: list[Variable], restored: Entry) -> set[str]:
     """Return the stored variables that were changed, and not only added, after a deployment."""
     since = datetime.fromisoformat(restored.created_at)
-    changed = [it for it in listed if it.updated_at != it.created_at]
-    return {it.name for it in changed if datetime.fromisoformat(it.updated_at) > since}
+    changed = [it for it in listed if it["UpdatedAt"] != it["CreatedAt"]]
+    return {it["Name"] for it in changed if datetime.fromisoformat(it["UpdatedAt"]) > since}
 
 
 def _find_config_values(present: Parts, former: Parts, rotated: dict[str, str]) -> Iterator[str]:

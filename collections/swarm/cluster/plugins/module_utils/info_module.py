@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC, Client
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.patch import labels_of
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.parts import labels_of
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_module import SwarmModule
 
 LISTING_SPEC = {

@@ -280,8 +280,8 @@ class ManagedVolume(Declaration):
         if self.check and not self._can_check(self.name):
             return
         volume = self._existing()
-        is_unfinished = volume["State"] in (*volume_recovery.LOST, "arriving")
-        if volume["State"] in volume_recovery.LOST:
+        is_unfinished = volume["State"] in (*volumes.LOST, "arriving")
+        if volume["State"] in volumes.LOST:
             self._recover(volume)
         if is_unfinished and self.params["wait"] and not self.check:
             self._check_place(settled := self._settled(), None)
@@ -290,7 +290,7 @@ class ManagedVolume(Declaration):
 
     def _recover(self, volume: VolumeInfo) -> None:
         volume_recovery.await_earlier_restore(self.jobs, self.name)
-        if self._existing()["State"] not in volume_recovery.LOST:
+        if self._existing()["State"] not in volumes.LOST:
             return
         lost, target = volume["NodeID"], self.params["node"] or ""
         allow_mix = self.params["allow_mix"]

@@ -29,6 +29,16 @@ def poll(timeout: float, every: float = 0.2) -> Iterator[float]:
         yield time.monotonic() - begun
 
 
+def poll_until(
+    read: Callable[[], Answer], is_done: Callable[[Answer], bool], timeout: float, every: float = 0.2
+) -> Answer:
+    """Return the first answer that `is_done`, or at the timeout the last one."""
+    for _waited in poll(timeout, every):
+        if is_done(answer := read()):
+            break
+    return answer
+
+
 def retry_request(
     request: Callable[[], Answer], is_passing: Callable[[ApiError], bool], timeout: float, every: float = 0.2
 ) -> Answer:

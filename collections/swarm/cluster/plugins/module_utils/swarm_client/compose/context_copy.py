@@ -11,8 +11,9 @@ import stat
 import zlib
 from collections.abc import Callable
 
+from ..rules.values import SECOND
+
 _CHUNK = 1 << 16  # bytes
-_SECOND = 10**9  # nanoseconds
 
 
 def keeps_nanoseconds(folder: str) -> bool:
@@ -62,7 +63,7 @@ class CopyWriter:
             self._set_status(copy, status, 0)
 
     def _set_status(self, copy: str, status: os.stat_result, checksum: int) -> None:
-        moment = status.st_mtime_ns // _SECOND * _SECOND + checksum % _SECOND
+        moment = status.st_mtime_ns // SECOND * SECOND + checksum % SECOND
         os.utime(copy, ns=(moment, moment))
         os.chmod(copy, self._choose_mode(status.st_mode))
 

@@ -10,8 +10,8 @@ import os
 import posixpath
 import stat
 from collections.abc import Sequence
-from typing import Any
 
+from ..api.answers import Json
 from ..deploy.data.project_folders import CONTENT, DATA, MERGED, OWNER, PATH, format_folder
 from ..deploy.desired import Gap, ProjectFolder
 from ..deploy.state import FILES, NO_FILES
@@ -29,7 +29,6 @@ from .placeholders import describe_placeholders
 
 MOST_CONFIGS, MOST_CONFIG_BYTES = 100, 4 * 2**20
 """For one folder. Configs live in the raft log and in every manager's memory."""
-Entry = dict[str, Any]
 
 
 class LocalPaths:
@@ -46,7 +45,7 @@ class LocalPaths:
         self._files: set[str] = set()  # that are mounted by themselves
         self._selections: dict[str, Selection] = {}  # of the merged roots, by path
 
-    def translate(self, item: Node, service: Node) -> tuple[list[Entry], list[Entry]]:
+    def translate(self, item: Node, service: Node) -> tuple[list[Json], list[Json]]:
         """Return the mounts and the configs that replace one bind mount. Raises ComposeError."""
         folder = self.folders.all.get(resolve_mount_source(item, self._objects.project))
         for key in (key for key in ("propagation", "recursive") if item["bind"][key]):
@@ -104,7 +103,7 @@ class LocalPaths:
         copies = [it for it in self.folders.all.values() if it.uses and not it.has_volume]
         return {it.path: it.uses[0][1].locate_message("") for it in copies if it.path.startswith(("../", "~/"))}
 
-    def _translate_file(self, item: Node, service: Node) -> tuple[list[Entry], list[Entry]]:
+    def _translate_file(self, item: Node, service: Node) -> tuple[list[Json], list[Json]]:
         source = resolve_mount_source(item, self._objects.project)
         self._files.add(source)
         if not item["read_only"]:
@@ -118,7 +117,7 @@ class LocalPaths:
         mount = self._make_image_mount(item, os.path.relpath(source, self._request.folder), [])
         return [{**mount, "readonly": True, "subpath": os.path.basename(os.path.realpath(source))}], []
 
-    def _translate_folder(self, folder: Folder, item: Node, service: Node) -> tuple[list[Entry], list[Entry]]:
+    def _translate_folder(self, folder: Folder, item: Node, service: Node) -> tuple[list[Json], list[Json]]:
         if not folder.kind:  # it was refused
             return [], []
         target = posixpath.normpath(item.get("target"))
@@ -169,7 +168,7 @@ class LocalPaths:
             )
             self._objects.findings.warn(item, f"{fact}; also mount {file}:{target}:ro")
 
-    def _make_volume_mount(self, folder: Folder, target: str, item: Node, service: Node) -> Entry:
+    def _make_volume_mount(self, folder: Folder, target: str, item: Node, service: Node) -> Json:
         root = self.folders.find_root(folder)
         labels = {**self._objects.make_labels(), PATH: root.path, **self._make_owner_label(folder)}
         if root.kind == MERGED:
@@ -219,7 +218,7 @@ class LocalPaths:
             self._objects.findings.warn(item, f"the files of secrets are left out: {', '.join(secrets)}")
         return secrets
 
-    def _make_image_mount(self, item: Node, path: str, mount_points: list[str]) -> Entry:
+    def _make_image_mount(self, item: Node, path: str, mount_points: list[str]) -> Json:
         source = resolve_mount_source(item, self._objects.project)
         if path not in self.images:
             content = Content.from_source(
@@ -245,7 +244,7 @@ class LocalPaths:
             Gap(service=short, target=target, path=format_folder(path), place=place, text=text, is_odd=is_odd)
         )
 
-    def _add_config(self, item: Node, path: str, target: str) -> Entry:
+    def _add_config(self, item: Node, path: str, target: str) -> Json:
         config = self._objects.add_file(
             item["source"], path, self._objects.project.read_sent_file(item.replace_value(path))
         )

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterator
-from typing import Any
 
+from ..api.answers import Json
 from ..deploy.desired import StrayPath
 from ..resources.service_values import octal
 from ..rules.values import size
@@ -22,13 +22,12 @@ _RECURSIVE = {
     "readonly": "read_only_force_recursive",
 }
 _PARSERS = {"size": size, "mode": octal}
-Entry = dict[str, Any]
 
 
-def translate_mounts(service: Node, objects: Objects, local: LocalPaths) -> tuple[list[Entry], list[Entry]]:
+def translate_mounts(service: Node, objects: Objects, local: LocalPaths) -> tuple[list[Json], list[Json]]:
     """Return a service's mounts, and its references to the configs that carry local files."""
-    mounts: list[Entry] = []
-    configs: list[Entry] = []
+    mounts: list[Json] = []
+    configs: list[Json] = []
     for item in service["volumes"]:
         with objects.findings.collect_errors():
             if not item["target"]:
@@ -57,7 +56,7 @@ def find_stray_paths(short: str, service: Node, project: Project) -> Iterator[St
             yield StrayPath(service=short, source=item.get("source"), relative=relative, place=item.locate_message(""))
 
 
-def is_tied_to_host(mount: Entry) -> bool:
+def is_tied_to_host(mount: Json) -> bool:
     """Return whether a mount's content exists on one host only."""
     if mount["type"] == "bind":
         return mount["source"] not in _ON_EVERY_HOST
@@ -67,14 +66,14 @@ def is_tied_to_host(mount: Entry) -> bool:
     return mount["type"] == "volume" and bool(mount.get("source")) and is_here
 
 
-def is_plain_volume(mount: Entry) -> bool:
+def is_plain_volume(mount: Json) -> bool:
     """Return whether a mount is a named volume that the cluster can manage."""
     driver = mount.get("driver_config") or {}
     is_plain = (driver.get("name") or "local") == "local" and not driver.get("options")
     return mount["type"] == "volume" and bool(mount.get("source")) and is_plain
 
 
-def _translate_mount(item: Node, objects: Objects) -> Entry:
+def _translate_mount(item: Node, objects: Objects) -> Json:
     kind, bind, volume, tmpfs = item.get("type", "volume"), item["bind"], item["volume"], item["tmpfs"]
     if kind in ("npipe", "image") and not objects.stack_file:
         raise item["type"].make_error(f"a service cannot have a mount of type {kind}; use a volume, or COPY the files")
@@ -106,10 +105,10 @@ def _translate_mount(item: Node, objects: Objects) -> Entry:
     return {key: value for key, value in entry.items() if value}
 
 
-def _parse_tmpfs(text: str) -> Entry:
+def _parse_tmpfs(text: str) -> Json:
     """Parse TARGET[:OPTION,…]. Raises ValueError."""
     target, _colon, options = text.partition(":")
-    entry: Entry = {"type": "tmpfs", "target": target}
+    entry: Json = {"type": "tmpfs", "target": target}
     for option in filter(None, options.split(",")):
         name, _sign, value = option.partition("=")
         # The API's fields hold no percentage, and take 0 for "unset".

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+from ..api.answers import Json
 from ..resources.routes import HOST_LABEL
 from ..rules import ipv6_ports
 from .nodes import Node
@@ -12,10 +13,9 @@ from .short_syntax import parse_port_range
 
 ADDRESSES, BOUND_PORTS, ROUTED_PORT = "swarm.publish.addresses", "swarm.publish.ports", "swarm.http.port"
 _EVERYWHERE = (None, "0.0.0.0", "::")
-Entry = dict[str, Any]
 
 
-def translate_networks(name: str, service: Node, objects: Objects) -> list[Entry]:
+def translate_networks(name: str, service: Node, objects: Objects) -> list[Json]:
     """Return a service's networks. Its name is an alias on each."""
     mode = service["network_mode"]
     if mode and mode.value != "default":
@@ -59,12 +59,12 @@ def make_route_port_label(service: Node, labels: dict[str, str], objects: Object
     return {}
 
 
-def translate_ports(service: Node, objects: Objects) -> tuple[list[Entry], dict[str, str]]:
+def translate_ports(service: Node, objects: Objects) -> tuple[list[Json], dict[str, str]]:
     """Return a service's published ports, and the label that limits them to some addresses."""
     if service.get("network_mode") in ("host", "none") and service["ports"]:
         objects.findings.warn(service["ports"], f"ignored: network_mode is {service.get('network_mode')}")
         return [], {}
-    ports: dict[tuple[Any, ...], Entry] = {}
+    ports: dict[tuple[Any, ...], Json] = {}
     addresses: dict[tuple[Any, ...], set[str]] = {}
     for item in service["ports"]:
         address = _read_host_address(item, objects)
@@ -87,7 +87,7 @@ def list_ipv4_ports(service: Node) -> list[str]:
     return sorted(ipv4 - ipv6)
 
 
-def _expand_port_range(item: Node) -> list[Entry]:
+def _expand_port_range(item: Node) -> list[Json]:
     """Return an entry for each port of a published range. As with the docker CLI, they all have the same target."""
     if not 0 < item.get("target", 0) <= 65535:
         raise item.make_error("the entry needs a target port from 1 to 65535")

@@ -3,18 +3,17 @@
 from __future__ import annotations
 
 import re
-from typing import Any
 
+from ..api.answers import Json
 from ..deploy.plan.hosts import HOST_NETWORK
 from .mounts import is_tied_to_host
 from .nodes import Findings, Node
 
-Entry = dict[str, Any]
 _SOCKETS = ("/var/run/docker.sock", "/run/docker.sock")
 _OF_THE_SYSTEM = re.compile(r"/|/(proc|sys|dev(?!/shm))(/.*)?|.*/docker\.sock")
 
 
-def list_host_resources(params: Entry) -> list[str]:
+def list_host_resources(params: Json) -> list[str]:
     """Return what a service shares only with the tasks on its host: paths, volumes, and the host's network."""
     mounts = [it for it in params["mounts"] if is_tied_to_host(it) or _is_in_memory(it)]
     sources = [it["source"] for it in mounts if not _OF_THE_SYSTEM.fullmatch(it["source"]) and "{{" not in it["source"]]
@@ -22,7 +21,7 @@ def list_host_resources(params: Entry) -> list[str]:
     return sorted({*sources, *([HOST_NETWORK] if uses_host and params.get("replicas") == 1 else [])})
 
 
-def drop_unshared_resources(local: dict[str, list[str]], services: dict[str, Entry]) -> dict[str, list[str]]:
+def drop_unshared_resources(local: dict[str, list[str]], services: dict[str, Json]) -> dict[str, list[str]]:
     """Drop the host resources that hold no persistent data, unless two services share them."""
     fleeting = {HOST_NETWORK} | {it["source"] for one in services.values() for it in one["mounts"] if _is_in_memory(it)}
     alone = {thing for thing in fleeting if sum(thing in things for things in local.values()) < 2}
@@ -31,11 +30,11 @@ def drop_unshared_resources(local: dict[str, list[str]], services: dict[str, Ent
     return {name: [thing for thing in things if thing not in alone] for name, things in local.items()}
 
 
-def _is_on_host(params: Entry) -> bool:
+def _is_on_host(params: Json) -> bool:
     return any(network["name"] == "host" for network in params["networks"])
 
 
-def _is_in_memory(mount: Entry) -> bool:
+def _is_in_memory(mount: Json) -> bool:
     return bool(((mount.get("driver_config") or {}).get("options") or {}).get("type") == "tmpfs")
 
 

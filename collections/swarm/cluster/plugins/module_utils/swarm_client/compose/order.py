@@ -4,17 +4,16 @@ from __future__ import annotations
 
 import graphlib
 
+from ..deploy.desired import DEPENDS_ON
+from ..deploy.graphs import Needs
 from .nodes import Node, suggest_word
 from .project import Project
 
-DEPENDS_ON = "swarm.task.depends_on"
 _CONDITIONS = {
     "service_started": "running",
     "service_healthy": "healthy",
     "service_completed_successfully": "completed",
 }
-Needs = dict[str, dict[str, str]]
-"""For each service, the condition that it waits for in each of its dependencies."""
 
 
 def to_cluster_name(name: str) -> str:

@@ -7,10 +7,9 @@ import os
 import re
 from typing import Any
 
+from ..api.answers import Json
 from .nodes import Node
 from .objects import Objects
-
-Entry = dict[str, Any]
 
 
 def choose_setting(plain: Node, deployed: Node) -> Any:
@@ -20,7 +19,7 @@ def choose_setting(plain: Node, deployed: Node) -> Any:
     return deployed.value if plain.value is None else plain.value
 
 
-def translate_resources(service: Node, objects: Objects) -> Entry:
+def translate_resources(service: Node, objects: Objects) -> Json:
     """Return the options of swarm_service for a service's resources."""
     limits, reserved = (service["deploy"]["resources"][key] for key in ("limits", "reservations"))
     cpus = choose_setting(service["cpus"], limits["cpus"])
@@ -86,13 +85,13 @@ def _compute_swap_limit(total: Node, memory: int | None) -> int | None:
     return -1 if total.value == -1 else int(total.value - memory)
 
 
-def _translate_ulimit(name: str, node: Node) -> Entry:
+def _translate_ulimit(name: str, node: Node) -> Json:
     if node.get("soft") is None or node.get("hard") is None:
         raise node.make_error("write one number, or both soft and hard")
     return {"name": name, "soft": node.get("soft"), "hard": node.get("hard")}
 
 
-def _translate_generic_resources(given: Node) -> Entry | None:
+def _translate_generic_resources(given: Node) -> Json | None:
     kinds: dict[str, list[str]] = {}
     for item in given:
         spec = item["discrete_resource_spec"] or item["named_resource_spec"]
@@ -127,8 +126,8 @@ def _translate_device(item: Node) -> str:
     return f"{source}:{item.get('target', source)}:{item.get('permissions', 'rwm')}"
 
 
-def _translate_privileges(service: Node, objects: Objects) -> Entry:
-    found: Entry = {"credential_spec": service.get("credential_spec")} if service["credential_spec"] else {}
+def _translate_privileges(service: Node, objects: Objects) -> Json:
+    found: Json = {"credential_spec": service.get("credential_spec")} if service["credential_spec"] else {}
     for item in service["security_opt"]:
         name, value, *_rest = [*re.split("[:=]", item.value, maxsplit=1), "true"]
         part, _colon, label = value.partition(":")

@@ -6,6 +6,7 @@ import re
 import shlex
 from typing import Any
 
+from ..api.answers import Json
 from ..deploy.desired import BRACES
 from ..resources.stack import IMAGE_LABEL
 from .labels import translate_labels
@@ -24,10 +25,9 @@ _RENAMED = {"group_add": "groups", "stdin_open": "open_stdin", "dns_opt": "dns_o
 SWARM_TEMPLATE = re.compile(r"\{\{[^}]*(?<!\w)\.(Node|Service|Task)\.")
 _BEFORE_OPERATOR = re.compile(r"""((?:[^;&|<>'"\\]|\\.|'[^']*'|"(?:[^"\\]|\\.)*")*?)(\b[0-9]>|[;&|<>])""", re.DOTALL)
 _CONDITIONS = {"no": "none", "none": "none", "always": "any", "unless-stopped": "any", "any": "any"}
-Entry = dict[str, Any]
 
 
-def translate_service(name: str, service: Node, image: str, is_job: bool, objects: Objects, local: LocalPaths) -> Entry:
+def translate_service(name: str, service: Node, image: str, is_job: bool, objects: Objects, local: LocalPaths) -> Json:
     """Return the options for a service. Raises ComposeError, and adds further errors to the findings."""
     deploy = service["deploy"]
     mounts, files = translate_mounts(service, objects, local)
@@ -66,7 +66,7 @@ def translate_service(name: str, service: Node, image: str, is_job: bool, object
     return {key: value for key, value in params.items() if value is not None}
 
 
-def _choose_rollout_defaults(key: str, params: Entry) -> Entry:
+def _choose_rollout_defaults(key: str, params: Json) -> Json:
     """Return the defaults of `update_config` or `rollback_config`.
 
     The new task starts first, unless two tasks must not run side by side. A failed update is rolled back."""
@@ -88,7 +88,7 @@ def _choose_rollout_defaults(key: str, params: Entry) -> Entry:
     return {**order, "failure_action": "rollback"} if key == "update_config" and not may_exit else order
 
 
-def _translate_command(service: Node, objects: Objects) -> Entry:
+def _translate_command(service: Node, objects: Objects) -> Json:
     entrypoint, command = (_split_command(service[key], objects) for key in ("entrypoint", "command"))
     if entrypoint not in ([], [""]) or objects.stack_file:
         return {"command": entrypoint, "args": command}
@@ -130,13 +130,13 @@ def _translate_extra_hosts(given: Node) -> dict[str, list[str]]:
     return {name: [item.value.strip("[]") for item in node] for name, node in given.items()}
 
 
-def _translate_healthcheck(given: Node) -> Entry | None:
+def _translate_healthcheck(given: Node) -> Json | None:
     if given["disable"]:
         return {"test": ["NONE"]}
     return {key: node.to_plain() for key, node in given.items() if key != "disable"} or None
 
 
-def _translate_placement(service: Node) -> Entry:
+def _translate_placement(service: Node) -> Json:
     given = service["deploy"]["placement"]
     system, machine = f"{service.get('platform', '')}/".split("/")[:2]
     return {
@@ -147,7 +147,7 @@ def _translate_placement(service: Node) -> Entry:
     }
 
 
-def _translate_mode(service: Node, is_job: bool, objects: Objects) -> Entry:
+def _translate_mode(service: Node, is_job: bool, objects: Objects) -> Json:
     mode, replicas = service["deploy"].get("mode"), choose_setting(service["scale"], service["deploy"]["replicas"])
     if not objects.stack_file:
         mode = (mode or "replicated").removesuffix("-job") + ("-job" if is_job else "")
@@ -157,7 +157,7 @@ def _translate_mode(service: Node, is_job: bool, objects: Objects) -> Entry:
     return {"mode": mode, "replicas": replicas, "max_concurrent": replicas if mode == "replicated-job" else None}
 
 
-def _translate_restart_policy(service: Node, is_job: bool, objects: Objects) -> Entry | None:
+def _translate_restart_policy(service: Node, is_job: bool, objects: Objects) -> Json | None:
     policy = service["deploy"]["restart_policy"]
     if policy:
         found = {key: node.value for key, node in policy.items() if node.value is not None}
@@ -175,7 +175,7 @@ def _translate_restart_policy(service: Node, is_job: bool, objects: Objects) -> 
     return found or None
 
 
-def _parse_restart(given: Node, objects: Objects) -> Entry:
+def _parse_restart(given: Node, objects: Objects) -> Json:
     word = "no" if given.value == "false" else given.value
     if not word or (word == "no" and objects.stack_file):
         return {}

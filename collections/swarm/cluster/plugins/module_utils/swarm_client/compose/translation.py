@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from ..deploy.desired import Recipe, Step, VariableFacts
+from ..deploy.graphs import Needs
 from ..resources.service_values import image_name
 from ..resources.stack_variables import digest_variables
 from . import preview_warnings, stored
@@ -23,7 +24,7 @@ from .networking import check_published_once
 from .nodes import ComposeError, Node
 from .objects import Objects
 from .one_machine import drop_unshared_resources, list_host_resources, warn_about_sockets
-from .order import Needs, find_dependencies, find_jobs, make_dependency_label, resolve_conditions, to_cluster_name
+from .order import find_dependencies, find_jobs, make_dependency_label, resolve_conditions, to_cluster_name
 from .project import Project
 from .services import translate_service
 from .shapes import KeySupport, list_keys

@@ -14,14 +14,12 @@ from ..resources.stack import KINDS
 from . import progress
 from .changes import DEPENDENCY, DeclareService, Plan, Remove
 from .data import folder_reading
-from .desired import RUN_OF, RUN_STACK, STARTED
+from .desired import DEPENDS_ON, RUN_OF, RUN_STACK, STARTED
 from .graphs import sort_needs
 from .plan.objects import is_backup_password, list_removals
 from .plan.services import force_new_tasks
 from .reading import add_departed_services, read_stack
 from .state import State, make_stack_filter
-
-DEPENDS_ON = "swarm.task.depends_on"
 
 
 def read_deployed(access: Access, stack: str) -> State:

@@ -13,7 +13,7 @@ from ..resources.registry_logins import LoginOptions
 
 STARTED = "running"
 """The condition of a plain `depends_on`."""
-COMPOSE_LABEL = "swarm.task.compose"
+COMPOSE_LABEL, DEPENDS_ON = "swarm.task.compose", "swarm.task.depends_on"
 RUN_OF, RUN_STACK = "swarm.run.of", "swarm.run.stack"
 """The labels of a job that runs one command for a service."""
 EMPTY = b'{{""}}'

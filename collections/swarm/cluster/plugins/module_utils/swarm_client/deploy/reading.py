@@ -25,7 +25,7 @@ from ..resources.survey import HostSurvey, survey_hosts
 from ..rules import levels
 from ..rules.subnets import DEFAULT_POOL
 from .changes import CreateNetwork, Plan
-from .checks.hosts_in_use import expand_slots, list_written_volumes
+from .checks.hosts_in_use import list_written_volumes
 from .checks.ownership import is_declared
 from .data import folder_reading
 from .data.backup_plans import BEFORE
@@ -42,7 +42,7 @@ from .image.images import (
     query_each,
 )
 from .plan.services import read_wanted
-from .state import Image, State, list_mounts, make_stack_filter, name_repository
+from .state import Image, State, expand_slots, list_mounts, make_stack_filter, name_repository
 
 
 def recall_folders(client: Client, stack: str, read_only: list[str], lenient: bool = False) -> dict[str, str]:
@@ -195,7 +195,7 @@ def _read_volume_stacks(access: Access, desired: Desired, state: State) -> dict[
     declared = {it["source"] for given in desired.services.values() for it in given["mounts"] if is_declared(it)}
     fixed = {name for name in declared if not name.startswith((f"{desired.name}_", f"{desired.name}."))}
     found = {}
-    for name, hosts in locate_volumes(access, fixed - {volume["Name"] for volume in state.volumes}).items():
+    for name, hosts in locate_volumes(access, fixed - state.managed_names).items():
         copies = [host["Volume"] for host in hosts if "Volume" in host]
         if stacks := {(it.get("Labels") or {}).get(NAMESPACE, "") for it in copies} - {""}:
             found[name] = desired.name if desired.name in stacks else min(stacks)
@@ -208,7 +208,7 @@ def _find_unmanaged_data(access: Access, desired: Desired, state: State) -> froz
     for short, given in desired.services.items():
         if not desired.stack_file and BEFORE in given["labels"]:
             names |= User.from_service(short, desired.to_full_name(short), given, desired.steps[short]).names
-    found = locate_volumes(access, names - {volume["Name"] for volume in state.volumes})
+    found = locate_volumes(access, names - state.managed_names)
     return frozenset(name for name, hosts in found.items() if any("Volume" in host for host in hosts))
 
 

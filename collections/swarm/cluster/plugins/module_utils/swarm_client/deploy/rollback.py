@@ -19,7 +19,6 @@ from ..resources.registry_logins import LOGIN_LABEL
 from ..resources.service import IMAGE
 from ..resources.service_table import OPTIONS
 from ..resources.service_values import mode_of, mode_options
-from ..resources.stack import KINDS
 from ..resources.stack_successors import is_in_the_way
 from ..rules import levels
 from ..rules.findings import Finding
@@ -45,6 +44,7 @@ from .data.project_folders import ORDER, PATH, format_folder, parse_files_versio
 from .data.writes import list_writable_content
 from .deployed import drop_job_dependencies, is_one_shot, order_dependencies
 from .desired import Options
+from .plan.objects import list_removals
 from .plan.planning import add_services, order_services
 from .plan.services import find_repeat_reason, force_new_tasks
 from .state import FILES, State, list_mounts
@@ -172,7 +172,7 @@ def _restore_spec(kept: KeptService, state: State, plan: Plan) -> ServiceSpec:
             )
             plan.warn(BACKUPS, spec["Name"], text)
         spec["Labels"] = _merge_labels(spec, current, (volumes.LABEL, "swarm.backup."))
-    for name in sorted(set(kept["Volumes"]) - {it["Name"] for it in state.volumes}):
+    for name in sorted(set(kept["Volumes"]) - state.managed_names):
         fact = f"service {spec['Name']} would start without its data, because volume {name} is gone"
         plan.findings.append(Finding(NO_DATA, name, fact))
     for blob in kept["Blobs"]:
@@ -216,9 +216,8 @@ def _keep_data_mounts(spec: ServiceSpec, current: ServiceSpec, plan: Plan) -> bo
         elif target in taken and target not in old and not mount.get("ReadOnly"):
             fact = f"{target} of {name} no longer shows the data of {mount['Source']}, which stays"
             plan.warn(UNMOUNTED, mount["Source"], fact)
-    common = [
-        it for it in now.values() if it["Source"] in {mount["Source"] for mount in _collect_data_mounts(spec).values()}
-    ]
+    mounted = {mount["Source"] for mount in _collect_data_mounts(spec).values()}
+    common = [it for it in now.values() if it["Source"] in mounted]
     has_data = any(it["Type"] == "volume" or not it.get("ReadOnly") for it in common)
     constraints = placement_of(current).get("Constraints")
     if has_data and constraints != placement_of(spec).get("Constraints"):
@@ -302,9 +301,8 @@ def _plan_change(short: str, spec: ServiceSpec, jobs: set[str], state: State, pl
     repeat = find_repeat_reason(service, state) if service else None
     if spec == current and not repeat:
         return None
-    before, after = patch.differences(
-        [*OPTIONS, patch.Option("image", IMAGE), *mode_options(mode_of(spec))], current, spec
-    )
+    options = [*OPTIONS, patch.Option("image", IMAGE), *mode_options(mode_of(spec))]
+    before, after = patch.differences(options, current, spec)
     if "@" not in image_of(spec):
         text = f"service {name} had {image_of(spec)} without a digest, so that may be a newer build now"
         plan.warn(UNCERTAIN_IMAGE, image_of(spec), text)
@@ -312,20 +310,15 @@ def _plan_change(short: str, spec: ServiceSpec, jobs: set[str], state: State, pl
         repeat = None
     elif repeat:
         spec = force_new_tasks(spec)
-    return DeclareService(
-        short, name, spec, service, before, after if service else {"mode": mode_of(spec), **after}, repeat
-    )
+    after = after if service else {"mode": mode_of(spec), **after}
+    return DeclareService(short, name, spec, service, before, after, repeat)
 
 
 def _plan_blob_removals(state: State, changed: set[str], specs: list[ServiceSpec]) -> Iterator[Remove]:
     """Yield removals for the secrets and configs that only the undone version uses, except backup passwords."""
     future = [*(it for it in state.all_services if it["Spec"]["Name"] not in changed), *({"Spec": it} for it in specs)]
-    for kind in KINDS:
-        for name, item in state.blobs[kind].items():
-            if (
-                state.is_own(item)
-                and blobs.users_of(kind, item, state.all_services)
-                and not blobs.users_of(kind, item, future)
-                and not (kind == "secret" and name in state.backup_passwords)
-            ):
-                yield Remove(kind, name, item)
+    for removal, users in list_removals(state, future):
+        if removal.kind == "network" or (removal.kind == "secret" and removal.name in state.backup_passwords):
+            continue
+        if not users and blobs.users_of(removal.kind, removal.found, state.all_services):
+            yield removal

@@ -124,10 +124,9 @@ def _reject_second_writers(short: str, spec: ServiceSpec) -> Iterator[Finding]:
 
 
 def _warn_of_empty_volumes(short: str, spec: ServiceSpec, count: int, state: State) -> Iterator[Finding]:
-    known = {volume["Name"] for volume in state.volumes}
     for mount in (it for it in list_mounts(spec) if it.get("Type") == "volume"):
         source = mount.get("Source", "")
-        if SLOT.search(source) and SLOT.sub(str(count), source) not in known:
+        if SLOT.search(source) and SLOT.sub(str(count), source) not in state.managed_names:
             fact = f"each replica of {short} has its own volume, so a new one starts with an empty {mount['Target']}"
             yield Finding(UNSHARED, short, fact)
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 
 from ..api.answers import Json
@@ -38,6 +39,12 @@ FileOwner = tuple[int, int, int]
 def name_repository(stack: str) -> str:
     """Return the repository in which a stack's builds are tagged with their digests."""
     return f"{BUILDS}{stack.lower()}"
+
+
+def expand_slots(sources: Iterable[str], replicas: int | None) -> set[str]:
+    """Return the names that these volumes have in all slots of a service."""
+    slots = range(1, (replicas or 1) + 1)
+    return {SLOT.sub(str(slot), name) for name in sources for slot in (slots if "{{" in name else (1,))}
 
 
 def make_stack_filter(stack: str) -> Json:
@@ -125,6 +132,16 @@ class State:
     def services(self) -> dict[str, Service]:
         """Return the stack's services."""
         return {service["Spec"]["Name"]: service for service in self.all_services if self.is_own(service)}
+
+    @property
+    def running_tasks(self) -> list[Task]:
+        """Return the stack's tasks that run."""
+        return [it for it in self.tasks if it["Status"]["State"] == "running" and it["DesiredState"] == "running"]
+
+    @property
+    def managed_names(self) -> set[str]:
+        """Return the names of the managed volumes."""
+        return {volume["Name"] for volume in self.volumes}
 
     @property
     def backup_passwords(self) -> set[str]:

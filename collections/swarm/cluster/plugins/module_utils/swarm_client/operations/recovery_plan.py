@@ -13,11 +13,11 @@ from ..api.answers import Json
 from ..api.parts import constraints_of, container_of, labels_of, replicas_of, spec_of, volume_options_of
 from ..api.schema import ImageSafety, Service, ServiceSpec
 from ..resources.backup_jobs import Backup
+from ..resources.blobs import NAMESPACE
 from ..rules.remedies import DISASTERS_PAGE, Action
 from ..rules.words import format_age, format_stamp, parse_stamp
 from .volume_recovery import LostVolume, Way
 
-_STACK = "com.docker.stack.namespace"
 _EQUALS = re.compile(r"\s*([\w.-]+)\s*==\s*(.*?)\s*")
 _NAMES = ("node.id", "node.hostname")
 _OF_THE_SYSTEM = re.compile(r"/((dev|proc|sys|run|var/run)(/.*)?)?")
@@ -188,7 +188,7 @@ def is_worse(entry: Json, other: Json) -> bool:
 def find_imageless_services(images: Iterable[ImageSafety], services: Iterable[Service]) -> dict[str, str]:
     """Map each service whose built image or content no host has to its project, or to "" if it has none."""
     names = {name for image in images if image["State"] == "missing" for name in image["Services"]}
-    return {it["Spec"]["Name"]: labels_of(it).get(_STACK, "") for it in services if it["Spec"]["Name"] in names}
+    return {it["Spec"]["Name"]: labels_of(it).get(NAMESPACE, "") for it in services if it["Spec"]["Name"] in names}
 
 
 # --- the whole plan --------------------------------------------------------------------------------------------------

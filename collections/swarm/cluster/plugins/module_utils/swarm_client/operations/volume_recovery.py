@@ -13,9 +13,6 @@ from ..resources import volume_changes, volumes
 from ..resources.backup_jobs import Backup, Jobs
 from ..rules.remedies import Action
 
-LOST = ("unavailable", "missing")
-"""The states of a volume that needs a recovery."""
-
 
 class Way(enum.Enum):
     """How a lost volume is recovered."""

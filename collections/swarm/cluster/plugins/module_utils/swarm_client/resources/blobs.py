@@ -23,9 +23,10 @@ from dataclasses import dataclass
 from ..api.answers import Json
 from ..api.client import by_name
 from ..api.errors import ClientError
+from ..api.parts import labels_of
 from ..rules.route_labels import split_label
 from ..rules.values import texts
-from .patch import describe_leftovers, labels_of, read
+from .patch import describe_leftovers, read
 from .predictions import predict_refusals, predict_removal
 
 CONTENT_LABEL = "swarm.cluster.content"

@@ -8,9 +8,10 @@ from typing import Any
 
 from ..api.client import Client
 from ..api.errors import ApiError, ClientError
+from ..api.parts import labels_of
 from ..api.reading import ATTEMPTS
 from ..rules.remedies import Action
-from .patch import labels_of, read
+from .patch import read
 
 
 def node_summary(node):

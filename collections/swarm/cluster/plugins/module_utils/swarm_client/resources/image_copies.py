@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 
 from ..api.client import Client
 from ..api.errors import ClientError
-from ..api.polling import poll
+from ..api.polling import poll, poll_until
 from ..api.schema import HostImage, ImageSafety
 from ..rules.reasons import lacks_image
 from .service_values import image_name
@@ -65,8 +65,6 @@ def await_copies(
     client: Client, timeout: float, is_busy: Callable[[ImageSafety], bool] = is_under_way, **query: str
 ) -> list[ImageSafety]:
     """Return the needed images that no registry has, as soon as none is busy or at the timeout."""
-    for _waited in poll(timeout):
-        images: list[ImageSafety] = client.get(f"{PATH}/copies", **query)
-        if not any(map(is_busy, images)):
-            break
-    return images
+    return poll_until(
+        lambda: client.get(f"{PATH}/copies", **query), lambda found: not any(map(is_busy, found)), timeout
+    )

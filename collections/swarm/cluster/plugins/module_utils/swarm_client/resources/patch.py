@@ -56,11 +56,6 @@ def read(spec, path):
     return spec
 
 
-def labels_of(item):
-    """Return an object's labels, from its spec or its top level."""
-    return (item.get("Spec") or item).get("Labels") or {}
-
-
 def write(spec, path, value, blanks=None):
     """Set the value at a dotted path. `blanks` holds the initial content of missing parent objects, by path."""
     *parents, last = path.split(".")

@@ -7,6 +7,7 @@ import time
 from ..api.answers import Json
 from ..api.client import by_name
 from ..api.errors import ApiError, ClientError, Kind, Unreachable
+from ..api.parts import labels_of
 from ..api.polling import poll
 from ..api.reading import Access
 from ..rules import levels
@@ -14,7 +15,7 @@ from ..rules.job_labels import CRON, ON_DEMAND, keep_waiting
 from ..rules.programs import BUILDS
 from ..rules.values import SECOND, text_of, texts
 from . import blobs, jobs, rollout, volumes
-from .patch import Option, Plan, describe_leftovers, labels_of, plan, read, write
+from .patch import Option, Plan, describe_leftovers, plan, read, write
 from .registry_logins import LOGIN_LABEL, Login, LoginOptions, Logins, encode_login, parse_registry
 from .service_table import OPTIONS
 from .service_values import (

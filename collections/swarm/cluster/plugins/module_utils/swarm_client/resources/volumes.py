@@ -15,6 +15,8 @@ MANAGED, SHARED, LOCAL, ABANDON = "managed", "shared", "local", "abandon"
 PATH = "/swarm-agent/v1/volumes"
 PASSING = ("searching", "arriving", "moving")
 """States that end without a user's help."""
+LOST = ("unavailable", "missing")
+"""The states of a volume that needs a recovery."""
 
 
 def make_volume_path(name: str, action: str = "") -> str:

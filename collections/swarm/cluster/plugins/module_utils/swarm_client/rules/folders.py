@@ -5,6 +5,8 @@ from __future__ import annotations
 import posixpath
 from collections.abc import Mapping
 
+from .words import split_list
+
 SCRATCH = "swarm.volumes.scratch"
 """On a service: the folders whose data need not last, with commas between them, or "all"."""
 
@@ -20,7 +22,7 @@ def is_inside(path: str, folder: str) -> bool:
 
 
 def list_scratch(labels: Mapping[str, str]) -> list[str]:
-    return [word.strip() for word in labels.get(SCRATCH, "").split(",") if word.strip()]
+    return split_list(labels.get(SCRATCH, ""))
 
 
 def is_scratch(labels: Mapping[str, str], folder: str) -> bool:

@@ -43,6 +43,11 @@ def join_names(names: Sequence[str], most: int = 3) -> str:
     return " and ".join(filter(None, (", ".join(parts[:-1]), *parts[-1:])))
 
 
+def split_list(text: str) -> list[str]:
+    """Return the entries of a list with commas, without white space and empty ones."""
+    return [part.strip() for part in text.split(",") if part.strip()]
+
+
 def prefix_name(name: str, text: str) -> str:
     """Return `NAME: TEXT`, or only the text if it begins with the name."""
     return text if not name or text.startswith(f"{name} ") else f"{name}: {text}"

@@ -18,7 +18,7 @@ from ...rules import levels
 from ...rules.findings import Finding, Kind, Severity
 from ...rules.writers import advise_stopping
 from ..changes import CreateNetwork, Plan
-from ..state import SLOT, State, list_mounts
+from ..state import State, expand_slots, list_mounts
 
 PORT = Kind("port", Severity.CONSENT, "the port", "A container or a program of a host serves a newly published port.")
 WRITER = Kind(
@@ -35,12 +35,6 @@ UNSEEN = Kind(
     "the host",
     "A host that is up does not say whether Compose has a new stack's data.",
 )
-
-
-def expand_slots(sources: Iterable[str], replicas: int | None) -> set[str]:
-    """Return the names that these volumes have in all slots of a service."""
-    slots = range(1, (replicas or 1) + 1)
-    return {SLOT.sub(str(slot), name) for name in sources for slot in (slots if "{{" in name else (1,))}
 
 
 def list_written_volumes(specs: Iterable[ServiceSpec]) -> set[str]:
@@ -103,9 +97,8 @@ def _list_new_paths(short: str, state: State, plan: Plan) -> set[str]:
         writable = (it["Source"] for it in list_mounts(spec) if it.get("Type") == "bind" and not it.get("ReadOnly"))
         return {posixpath.normpath(path) for path in writable if not is_system_path(path)}
 
-    return (
-        list_paths(plan.services[short].spec) - list_paths(state.find_spec(short)) if short in plan.services else set()
-    )
+    change = plan.services.get(short)
+    return list_paths(change.spec) - list_paths(state.find_spec(short)) if change else set()
 
 
 def _check_ports(
@@ -141,9 +134,8 @@ def _check_writers(host: HostSurvey, state: State, plan: Plan, new_volumes: set[
         paths = _list_new_paths(container.service, state, plan)  # other programs often share a folder on purpose
         for name in sorted(written & (new_volumes - elsewhere | paths)):
             remedy = f"{_advise_move(container, state.stack)}Two writers can destroy a database; {stopping}"
-            yield Finding(
-                WRITER, name, f"{who} can write to {'the folder' if name in paths else 'volume'} {name}", remedy
-            )
+            kind = "the folder" if name in paths else "volume"
+            yield Finding(WRITER, name, f"{who} can write to {kind} {name}", remedy)
 
 
 def _check_networks(host: HostSurvey, plan: Plan) -> Iterator[Finding]:

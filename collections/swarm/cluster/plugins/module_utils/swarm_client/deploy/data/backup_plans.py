@@ -10,11 +10,12 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from ...api.parts import labels_of, replicas_of, spec_of
 from ...api.schema import DeploymentBackup, KeptService, ServiceSpec, VolumeInfo
+from ...resources.backup_jobs import ID
 from ...resources.blobs import BACKUP_PASSWORD
 from ...resources.origins import Entry
 from ...rules import keep_rules, levels
 from ...rules.findings import Finding, Kind, Severity
-from ...rules.words import format_stamp
+from ...rules.words import format_stamp, split_list
 from ..changes import INVALID, BackUp, DeclareService, Plan
 from ..desired import Desired
 from ..graphs import Needs, add_waits
@@ -27,7 +28,6 @@ BEFORE, REPOSITORY = "swarm.backup.before", "swarm.backup.repository"
 COMMAND, _TARGETS = "swarm.backup.command", "swarm.backup.volumes"
 _KEEP = "swarm.backup.keep"
 _SCALE = "swarm docker service scale"
-ID = 8  # characters of a backup's id that are shown, as in restic
 
 
 def plan_backups(
@@ -94,11 +94,7 @@ def check_backup_labels(before: ServiceSpec | None, spec: ServiceSpec, level: in
 
 def list_backup_triggers(labels: Mapping[str, str]) -> list[str]:
     """Return the services before whose change a service with these labels is backed up."""
-    return _split_list(labels.get(BEFORE, ""))
-
-
-def _split_list(text: str) -> list[str]:
-    return [part.strip() for part in text.split(",") if part.strip()]
+    return split_list(labels.get(BEFORE, ""))
 
 
 def _starts_tasks(change: DeclareService) -> bool:
@@ -109,18 +105,17 @@ def _starts_tasks(change: DeclareService) -> bool:
 
 def _list_volumes_with_data(short: str, spec: ServiceSpec, state: State, plan: Plan, is_first: bool) -> tuple[str, ...]:
     """Return the service's volumes that its backups cover, unless they are about to begin empty."""
-    managed = {volume["Name"] for volume in state.volumes}
     names = list(dict.fromkeys(list_covered(spec)))
     if is_first and state.find_service(short):  # a volume that it gains may take over a container's folder
-        return tuple(name for name in names if name in managed | plan.volumes)
-    return tuple(name for name in names if name in managed | state.unmanaged_data)
+        return tuple(name for name in names if name in state.managed_names | plan.volumes)
+    return tuple(name for name in names if name in state.managed_names | state.unmanaged_data)
 
 
 def list_covered(spec: ServiceSpec) -> Iterator[str]:
     """Yield the names of the volumes that the service's backups would cover."""
     labels = labels_of(spec)
     mounts = [it for it in list_mounts(spec) if it.get("Type") == "volume" and it.get("Source")]
-    if targets := _split_list(labels.get(_TARGETS, "")):
+    if targets := split_list(labels.get(_TARGETS, "")):
         mounts = [it for it in mounts if it["Target"] in targets]
     elif COMMAND in labels:
         mounts = [it for it in mounts if FOLDER not in read_mount_labels(it)] or mounts
@@ -131,8 +126,7 @@ def list_covered(spec: ServiceSpec) -> Iterator[str]:
 def _has_backups(short: str, names: tuple[str, ...], state: State) -> bool:
     """Return whether the cluster can back the volumes up as it is now. It remembers the labels of a removed service."""
     spec = state.find_last_spec(short) or {}
-    managed = {volume["Name"] for volume in state.volumes}
-    return REPOSITORY in labels_of(spec) and managed.issuperset(names)
+    return REPOSITORY in labels_of(spec) and state.managed_names.issuperset(names)
 
 
 def reject_stack_file_backups(desired: Desired) -> list[Finding]:

@@ -20,7 +20,7 @@ from ...rules.folders import SCRATCH, is_in_scratch
 from ..desired import Desired, ProjectFolder
 from ..image.images import query_each
 from ..state import NO_FILES, Donor, State, VolumeFiles, make_stack_filter
-from . import merges, writes
+from . import merges
 from .project_folders import (
     CONTENT,
     DATA,
@@ -30,6 +30,7 @@ from .project_folders import (
     name_folder_volume,
     parse_files_version,
 )
+from .writes import describe_loss, list_task_mounts, list_writable_content
 
 
 def _make_node_path(node: str, call: str) -> str:
@@ -51,11 +52,7 @@ def find_folder_base(client: Client, stack: str, path: str) -> Json:
 def find_host(volume: str, state: State) -> str:
     """Return the id of a volume's node, or "". One that is not managed is where a task uses it."""
     owner = next((it["NodeID"] for it in state.volumes if it["Name"] == volume), "")
-    used = {
-        it.get("Source"): task["NodeID"]
-        for task in writes.list_running_tasks(state)
-        for it in writes.list_task_mounts(task["Spec"])
-    }
+    used = {it.get("Source"): task["NodeID"] for task in state.running_tasks for it in list_task_mounts(task["Spec"])}
     return owner or used.get(volume, "")
 
 
@@ -119,11 +116,8 @@ def read_folder_kinds(client: Client, state: State, read_only: list[str]) -> dic
 def read_written_files(client: Client, state: State, scratch: Mapping[str, str]) -> dict[str, list[str]]:
     """Return some files that each task wrote to its content. `scratch` overrides that label, by service or task."""
     services = {service["ID"]: service for service in state.all_services}
-    tasks = {
-        it["ID"]: it
-        for it in writes.list_running_tasks(state)
-        if it["ServiceID"] in services and writes.list_writable_content(it.get("Spec"))
-    }
+    running = (it for it in state.running_tasks if it["ServiceID"] in services)
+    tasks = {it["ID"]: it for it in running if list_writable_content(it.get("Spec"))}
 
     def read_task_files(task_id: str) -> list[str]:
         task, service = tasks[task_id], services[tasks[task_id]["ServiceID"]]
@@ -152,9 +146,8 @@ def read_folders(client: Client, desired: Desired, state: State) -> tuple[dict[s
     for folder in (it for it in desired.folders if it["volume"] in donors):
         found[folder["volume"]] = _preview_takeover(client, folder, donors[folder["volume"]])
     for donor in donors.values():
-        scratch[donor.task] = (
-            f"{scratch.get(donor.task) or scratch[desired.to_full_name(donor.service)]},{donor.target}"
-        )
+        label = scratch.get(donor.task) or scratch[desired.to_full_name(donor.service)]
+        scratch[donor.task] = f"{label},{donor.target}"
     return found, read_written_files(client, state, scratch) if donors else written
 
 
@@ -175,18 +168,14 @@ def check_merged_files(client: Client, stack: str, services: Iterable[Service]) 
         volumes=list_managed_volumes(client),
         tasks=list_tasks(client, filters=make_stack_filter(stack)),
     )
-    return list(
-        merges.describe_missing_files(wanted, replace(state, volume_files=read_volume_files(client, state, wanted)))
-    )
+    state = replace(state, volume_files=read_volume_files(client, state, wanted))
+    return list(merges.describe_missing_files(wanted, state))
 
 
 def describe_folder_versions(client: Client, desired: Desired, before: State) -> list[str]:
     """Return which files each merged folder has now. All its services see the same ones, whichever version they run."""
-    due = [
-        it
-        for it in desired.folders
-        if it["kind"] == MERGED and before.volume_files.get(it["volume"], VolumeFiles()).is_due
-    ]
+    merged = (it for it in desired.folders if it["kind"] == MERGED)
+    due = [it for it in merged if before.volume_files.get(it["volume"], VolumeFiles()).is_due]
     now, lines = read_volume_files(client, before, (it["volume"] for it in due)), []
     for folder in (it for it in due if it["volume"] in now and not now[it["volume"]].error):
         age = "new" if now[folder["volume"]].version == folder["digest"] else "old"
@@ -199,12 +188,10 @@ def describe_folder_versions(client: Client, desired: Desired, before: State) ->
 
 def describe_drain_losses(client: Client, node: str) -> list[str]:
     """Describe the files in tasks' content that a drain of this node would delete."""
-    tasks = [
-        it for it in list_tasks(client, filters={"node": {node: True}}) if writes.list_writable_content(it.get("Spec"))
-    ]
+    tasks = [it for it in list_tasks(client, filters={"node": {node: True}}) if list_writable_content(it.get("Spec"))]
     services = {it["ID"]: it for it in list_services(client)} if tasks else {}
     written = read_written_files(client, State("", all_services=[*services.values()], tasks=tasks), {})
     by_service = {
         it["Spec"]["Name"]: [task for task in tasks if task["ServiceID"] == it["ID"]] for it in services.values()
     }
-    return [text for name, own in by_service.items() if (text := writes.describe_loss(name, own, written))]
+    return [text for name, own in by_service.items() if (text := describe_loss(name, own, written))]

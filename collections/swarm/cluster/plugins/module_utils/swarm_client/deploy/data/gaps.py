@@ -87,7 +87,7 @@ def _locate_mount(mount: Mount) -> str:
 
 def _reject_empty_successors(desired: Desired, state: State) -> Iterator[Finding]:
     """Yield a refusal for each mount that would switch from its data to a new place, as after a rename or a typo."""
-    volumes = {volume["Name"] for volume in state.volumes}
+    volumes = state.managed_names
     in_use = {_locate_mount(mount) for service in state.services.values() for mount in list_mounts(service["Spec"])}
     for short, given in desired.services.items():
         former = [

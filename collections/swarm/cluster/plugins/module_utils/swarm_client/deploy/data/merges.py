@@ -37,7 +37,7 @@ from .project_folders import (
     parse_files_version,
     read_mount_labels,
 )
-from .writes import list_running_tasks, list_writable_content
+from .writes import list_writable_content
 
 CONFLICT = Kind(
     "conflict", Severity.ERROR, "the folder", "A task and the project have both changed a file; choose a side."
@@ -88,9 +88,8 @@ def _list_candidates(folder: ProjectFolder, desired: Desired, state: State) -> I
     for short in (it for it in users if _collect_dependencies(it, desired).isdisjoint(users)):
         whole = (it for it in desired.services[short]["mounts"] if it.get("source") == folder["volume"])
         targets = {clean_path(mount["target"]) for mount in whole if not mount.get("subpath")}
-        for task in (
-            it for it in list_running_tasks(state) if it["ServiceID"] == (state.find_service(short) or {}).get("ID")
-        ):
+        service = state.find_service(short) or {}
+        for task in (it for it in state.running_tasks if it["ServiceID"] == service.get("ID")):
             for mount in list_writable_content(task["Spec"]):
                 if read_mount_labels(mount).get(PATH) == folder["path"] and clean_path(mount["Target"]) in targets:
                     yield Donor(short, task["ID"], task["NodeID"], mount["Target"], mount["Source"])
@@ -249,9 +248,8 @@ def _reject_wrong_choices(merged: list[ProjectFolder], options: Options) -> Iter
 def _is_changed(folder: ProjectFolder, desired: Desired, state: State) -> bool:
     """Return whether a service gets other files than it has been given."""
     for short in list_volume_users(folder["volume"], desired):
-        given = [
-            read_mount_labels(it) for it in list_mounts(state.find_spec(short)) if it.get("Source") == folder["volume"]
-        ]
+        mounts = list_mounts(state.find_spec(short))
+        given = [read_mount_labels(it) for it in mounts if it.get("Source") == folder["volume"]]
         if not given or any(parse_files_version(it.get(FILES, "")) != folder["digest"] for it in given):
             return True
     return False
@@ -259,13 +257,9 @@ def _is_changed(folder: ProjectFolder, desired: Desired, state: State) -> bool:
 
 def collect_wanted_versions(specs: list[ServiceSpec]) -> dict[str, tuple[str, str]]:
     """Return for each volume the folder's path, and the digest of the files in these specs."""
-    mounts = [
-        (it["Source"], read_mount_labels(it))
-        for spec in specs
-        for it in list_mounts(spec)
-        if FILES in read_mount_labels(it)
-    ]
-    return {volume: (labels.get(PATH, "."), parse_files_version(labels[FILES])) for volume, labels in mounts}
+    mounts = [(it, read_mount_labels(it)) for spec in specs for it in list_mounts(spec)]
+    merged = {it["Source"]: labels for it, labels in mounts if FILES in labels}
+    return {volume: (labels.get(PATH, "."), parse_files_version(labels[FILES])) for volume, labels in merged.items()}
 
 
 def describe_missing_files(wanted: Mapping[str, tuple[str, str]], state: State) -> Iterator[str]:

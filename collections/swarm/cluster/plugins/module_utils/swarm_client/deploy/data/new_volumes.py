@@ -6,13 +6,11 @@ from collections.abc import Iterator
 
 from ...api.parts import replicas_of, spec_of
 from ...api.schema import ServiceSpec, VolumeInfo
+from ...resources.volumes import LOST
 from ...rules.findings import Finding
 from ..changes import NO_DATA, DeclareService, Plan, Remove
 from ..desired import Locate
 from ..state import SLOT, State, list_mounts
-from .writes import list_running_tasks
-
-_LOST = ("unavailable", "missing")
 
 
 def check_new_volumes(state: State, plan: Plan, at: Locate, is_stack_file: bool = False) -> Iterator[Finding]:
@@ -27,7 +25,7 @@ def check_new_volumes(state: State, plan: Plan, at: Locate, is_stack_file: bool 
             before = _list_volume_names(spec_of(change.current), slot)
             volumes = [owned[name] for name in _list_volume_names(change.spec, slot) if name in owned]
             new = [volume for volume in volumes if volume["Name"] not in before]
-            lost = [volume["Problem"] for volume in new if is_stopping and volume["State"] in _LOST]
+            lost = [volume["Problem"] for volume in new if is_stopping and volume["State"] in LOST]
             problem = next(iter(lost), "")
             if not problem and new and len({volume["Hostname"] for volume in volumes}) > 1:
                 home = _choose_home(volumes, new, homes)
@@ -45,7 +43,7 @@ def stops_a_task(change: DeclareService, state: State, plan: Plan) -> bool:
     """Return whether the service, or one whose place it takes, has a running task."""
     renamed = [it.service for it in plan.changes if isinstance(it, Remove) and change.short in it.successors]
     ending = {service["ID"] for service in (change.current, *renamed) if service}
-    return any(task["ServiceID"] in ending for task in list_running_tasks(state))
+    return any(task["ServiceID"] in ending for task in state.running_tasks)
 
 
 def _choose_home(volumes: list[VolumeInfo], new: list[VolumeInfo], homes: dict[str, VolumeInfo]) -> VolumeInfo:

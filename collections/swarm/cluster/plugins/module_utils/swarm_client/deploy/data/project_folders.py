@@ -100,7 +100,7 @@ def _list_folder_mounts(services: Mapping[str, Service | KeptService]) -> list[t
 
 def review_folders(desired: Desired, state: State, plan: Plan) -> None:
     """Add what the user must know about the folders."""
-    deployed, volumes = find_deployed_kinds(state), {volume["Name"] for volume in state.volumes}
+    deployed, volumes = find_deployed_kinds(state), state.managed_names
     for folder in desired.folders:
         path, place, was = format_folder(folder["path"]), folder["place"], deployed.get(folder["path"], folder["kind"])
         if state.level < levels.KEPT_FOLDERS:

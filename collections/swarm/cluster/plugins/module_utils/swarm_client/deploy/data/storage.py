@@ -10,12 +10,12 @@ from collections.abc import Container
 from dataclasses import dataclass, field, replace
 
 from ...api.answers import Json
-from ...api.parts import template_of
+from ...api.parts import constraints_of
 from ...api.schema import ServiceSpec
 from ...resources.volumes import LABEL, LOCAL, MANAGED, SHARED
 from ...rules.findings import Finding, Kind, Severity
 from ..desired import Step
-from ..state import SERVICE_NAME, SLOT, list_mounts
+from ..state import SERVICE_NAME, SLOT, expand_slots, list_mounts
 from .kept_folders import Folders
 from .project_folders import is_data
 
@@ -62,8 +62,7 @@ class User:
     @property
     def names(self) -> set[str]:
         """Return the volumes of all its slots."""
-        slots = range(1, self.replicas + 1)
-        return {SLOT.sub(str(slot), name) for name in self.volumes for slot in (slots if "{{" in name else (1,))}
+        return expand_slots(self.volumes, self.replicas)
 
     @property
     def is_only_writer(self) -> bool:
@@ -152,7 +151,7 @@ def add_kept_folders(
 
 def read_fixed_host(spec: ServiceSpec | None) -> str:
     """Return the fixed host in a service's spec; "" if it has none."""
-    return find_named_host((template_of(spec).get("Placement") or {}).get("Constraints"))
+    return find_named_host(constraints_of(spec))
 
 
 def find_named_host(constraints: list[str] | None) -> str:

@@ -20,11 +20,6 @@ WRITES = Kind(
 )
 
 
-def list_running_tasks(state: State) -> list[Task]:
-    """Return the stack's tasks that run."""
-    return [it for it in state.tasks if it["Status"]["State"] == "running" and it["DesiredState"] == "running"]
-
-
 def list_task_mounts(template: TaskSpec | None) -> list[Mount]:
     """Return the mounts in a task's `Spec`, which is its service's `TaskTemplate`."""
     return list_mounts({"TaskTemplate": template or {}})
@@ -56,9 +51,8 @@ def describe_loss(service: str, tasks: list[Task], written: Mapping[str, list[st
     if not writers:
         return ""
     first = written[writers[0]["ID"]][0]
-    targets = [
-        mount["Target"] for mount in list_writable_content(writers[0]["Spec"]) if is_inside(first, mount["Target"])
-    ]
+    content = list_writable_content(writers[0]["Spec"])
+    targets = [mount["Target"] for mount in content if is_inside(first, mount["Target"])]
     files = "; ".join(f"{', '.join(written[task['ID']])} of task {task['ID']}" for task in writers)
     keeping = f"To keep them, label it `swarm.volumes.{MERGED}: {max(targets, key=len, default='PATH')}` and deploy."
     if writers[1:]:
@@ -82,9 +76,8 @@ def warn_of_lost_writes(services: list[Service], tasks: list[Task]) -> Iterator[
         scratch = ",".join([service["Spec"]["Labels"].get(SCRATCH, ""), *taken_over])
         ended = [it for it in tasks if it["ServiceID"] == service["ID"] and it["Status"]["State"] != "running"]
         for task in sorted(ended, key=lambda it: -it["Version"]["Index"]):
-            if files := [
-                path for path in task["Status"].get("Written", []) if not is_in_scratch({SCRATCH: scratch}, path)
-            ]:
+            written = task["Status"].get("Written", [])
+            if files := [path for path in written if not is_in_scratch({SCRATCH: scratch}, path)]:
                 yield (
                     f"an ended task of service {service['Spec']['Name']} wrote files that no other task has, such as "
                     f"{', '.join(files)}. While the task is in the service's history, "

@@ -20,9 +20,7 @@ from .images import is_available
 
 def find_imageless(client: Client, desired: Desired, state: State) -> frozenset[str]:
     """Return the services without a build whose image is lost. It asks only if such a service lacks its tasks."""
-    running = {
-        task["ServiceID"] for task in state.tasks if task["Status"]["State"] == "running" == task["DesiredState"]
-    }
+    running = {task["ServiceID"] for task in state.running_tasks}
     idle = {
         short: image_of(service["Spec"])
         for short, given in desired.services.items()

@@ -88,7 +88,7 @@ def warn_of_namesakes(name: str, hosts: list[HostSurvey]) -> Iterator[Finding]:
 
 def list_doubtful_folders(state: State, plan: Plan) -> Iterator[tuple[str, str, str]]:
     """Yield the service, target and volume of each writable folder, unless it was imported for a first deployment."""
-    imported = set() if state.departed else {it["Name"] for it in state.volumes}
+    imported = set() if state.departed else state.managed_names
     for short, change in plan.services.items():
         for mount in list_mounts(change.spec):
             volume = SLOT.sub("1", mount.get("Source", ""))

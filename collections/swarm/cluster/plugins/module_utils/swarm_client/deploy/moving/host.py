@@ -7,13 +7,14 @@ import http.client
 from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
+from functools import partial
 from typing import Any
 
 from ...api.answers import Json
 from ...api.client import Client
 from ...api.errors import ApiError, parse_refusal
 from ...api.levels import lacks_call
-from ...api.polling import PATIENCE, poll
+from ...api.polling import PATIENCE, poll, poll_until
 from ...resources.patch import read
 from ...rules import levels
 from ..image.images import query_each
@@ -171,9 +172,8 @@ class ComposeHost:
                 self._client.post(f"/networks/{name}/connect", {"Container": container.id, "EndpointConfig": endpoint})
 
     def _await_health(self, container: Container) -> None:
-        for _waited in poll(PATIENCE):
-            if read(self._client.get(f"/containers/{container.id}/json"), "State.Health.Status") != "starting":
-                return
+        inspect = partial(self._client.get, f"/containers/{container.id}/json")
+        poll_until(inspect, lambda it: read(it, "State.Health.Status") != "starting", PATIENCE)
 
 
 def _run_all(change: Callable[[Container], object], containers: list[Container]) -> None:

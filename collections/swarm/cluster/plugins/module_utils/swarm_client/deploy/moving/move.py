@@ -80,9 +80,8 @@ class Move:
                 list(image_copies.push_image(self.client, image, "", [self.project.node], self.options.timeout))
 
     def _note_intent(self, state: State, plan: Plan, lock: Lock) -> None:
-        managed = {it["Name"] for it in state.volumes}
-        created = self.data.copies.keys() - managed - self.project.host_volumes
-        adopted = (self.data.in_place & plan.volumes) - managed
+        created = self.data.copies.keys() - state.managed_names - self.project.host_volumes
+        adopted = (self.data.in_place & plan.volumes) - state.managed_names
         self.record = replace(
             self.record.note_project(self.project),
             disposable=sorted(created.union(self.record.disposable)),

@@ -76,7 +76,7 @@ def _plan_without_containers(client: Client, desired: Desired, state: State, opt
     plan = make_plan(desired, state, options)
     folders = list(checks.list_doubtful_folders(state, plan))
     named = {name for step in desired.steps.values() for name in step["volumes"]} - {it[2] for it in folders}
-    unmanaged = named - {it["Name"] for it in state.volumes} if folders else set()
+    unmanaged = named - state.managed_names if folders else set()
     for answers in locate_volumes(Access(client, options.lenient, options.timeout), unmanaged).values():
         for host in (it for it in answers if (read(it, "Volume.Labels") or {}).get(PROJECT) == desired.name):
             plan.findings += [checks.describe_lost_track(*folder, host["Hostname"]) for folder in folders]

@@ -2,14 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from typing import TypeVar
-
 from ...api.answers import Json
 from ...api.client import Client
 from ...api.errors import ClientError
 from ...api.objects import list_tasks
-from ...api.polling import Tell, ignore, poll
+from ...api.polling import Tell, ignore, poll_until
 from ...api.schema import VolumeInfo
 from ...api.waits import explain_wait
 from ...resources import volumes
@@ -24,7 +21,6 @@ from ..rollout.rolling import POLL, Rollout
 from ..state import make_stack_filter
 from .planning import Release
 
-Item = TypeVar("Item")
 SETTLE_SECONDS = 20
 """How long a deployment waits for the owners of volumes, and for certificates."""
 
@@ -80,7 +76,8 @@ def await_urls(client: Client, routed: set[str], wait: bool = True, tell: Tell =
         return list_urls(read_routes(client)["Routes"], routed)
 
     with explain_wait(tell, "Waiting for the routes and their certificates."):
-        return _await_items(list_own_urls, lambda it: it["state"] == "pending", wait)
+        seconds = SETTLE_SECONDS if wait else 0
+        return poll_until(list_own_urls, lambda urls: all(it["state"] != "pending" for it in urls), seconds, POLL)
 
 
 def _await_volumes(client: Client, names: set[str], tell: Tell) -> list[str]:
@@ -90,14 +87,7 @@ def _await_volumes(client: Client, names: set[str], tell: Tell) -> list[str]:
         return [volume for volume in volumes.list_managed_volumes(client) if volume["Name"] in names]
 
     with explain_wait(tell, "Waiting until the cluster has found the data of the volumes."):
-        found = _await_items(list_volumes, lambda it: it["State"] == "searching")
+        found = poll_until(
+            list_volumes, lambda own: all(it["State"] != "searching" for it in own), SETTLE_SECONDS, POLL
+        )
     return [it["Problem"] for it in found if it.get("Problem")]
-
-
-def _await_items(ask: Callable[[], list[Item]], is_busy: Callable[[Item], bool], wait: bool = True) -> list[Item]:
-    """Return the items as soon as none is busy, or at the timeout."""
-    for _waited in poll(SETTLE_SECONDS if wait else 0, POLL):
-        items = ask()
-        if not any(map(is_busy, items)):
-            break
-    return items

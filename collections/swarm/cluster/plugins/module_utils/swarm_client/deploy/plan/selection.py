@@ -136,7 +136,7 @@ def _explain_ties(other: str, whole: Desired, state: State, plan: Plan) -> Itera
             yield f"the tasks of {short} would wait for {other}, which does not run"
         if short in new_backups:
             yield f"the files ask for a backup of {other} before {short}, but {other} lacks that label so far"
-    becoming_managed = plan.volumes - {volume["Name"] for volume in state.volumes}
+    becoming_managed = plan.volumes - state.managed_names
     for volume in dict.fromkeys(mount.get("Source", "") for mount in list_mounts(spec)):
         files = state.volume_files.get(volume)
         if files and (files.changed or files.removed or files.conflicts):

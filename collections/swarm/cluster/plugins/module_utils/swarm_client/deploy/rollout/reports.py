@@ -14,6 +14,7 @@ from ...api.objects import list_nodes, list_tasks
 from ...api.parts import hostname_of, labels_of, node_state_of, ports_of, template_of
 from ...api.schema import Node, RouteStatus, Service, Task, TaskSpec
 from ...resources import logs
+from ...resources.blobs import NAMESPACE
 from ...resources.ends import read_causes
 from ...resources.patch import read
 from ...resources.publications import list_port_addresses
@@ -97,7 +98,7 @@ def describe_failure(
     if not (container := _read_container_id(task)):
         return lines + _quote_first_crash(client, task, tasks)
     if "memory" in status.get("End", {}).get("Cause", ""):  # neither the error nor the log shows that
-        stack = labels_of(service).get("com.docker.stack.namespace", "")
+        stack = labels_of(service).get(NAMESPACE, "")
         lines += [f"it {cause}"] if (cause := read_causes(client, stack).get(task["ID"])) else []
     lines += [] if is_setting_up(task) else _describe_health_check(client, container)
     log = _read_log(client, task)

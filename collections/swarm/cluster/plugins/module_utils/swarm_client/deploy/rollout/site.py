@@ -11,7 +11,7 @@ from ...api.client import RETRY_SECONDS, Client
 from ...api.errors import Kind
 from ...api.failover import write_once
 from ...api.parts import labels_of
-from ...api.polling import poll, retry_request
+from ...api.polling import poll_until, retry_request
 from ...api.schema import SiteQuestion, SiteResult
 from ...resources import history
 from ...resources.routes import HOST_LABEL
@@ -58,9 +58,7 @@ class SiteCheck:
     def await_recovery(self, seconds: float = RECOVERY_SECONDS) -> Status:
         """Check the site again after the release has gone back. The text is the line for the report, or empty."""
         self.begin_round()
-        for _waited in poll(seconds, POLL):
-            if (status := self.read_status()).state != WORKING:
-                break
+        status = poll_until(self.read_status, lambda it: it.state != WORKING, seconds, POLL)
         return replace(status, text=status.evidence and f"{_RECOVERIES[status.state]}: {status.evidence}")
 
     def _ask(self, phase: str) -> SiteResult:

@@ -12,7 +12,7 @@ from ...api.client import Client
 from ...api.errors import ClientError
 from ...api.objects import list_nodes
 from ...api.parts import node_state_of, template_of, update_state_of
-from ...api.polling import PATIENCE, poll
+from ...api.polling import PATIENCE, poll_until
 from ...api.schema import Node, Service, Task
 from ...resources.stack import PAUSED
 from .. import progress
@@ -62,9 +62,7 @@ class Takeover:
     def _await_host_states(self) -> None:
         """Wait until the leader knows which hosts are up. Until then, the tasks and images of a lost host count."""
         self._handled = self._client.count_failovers()
-        for _waited in poll(PATIENCE, 0.5):
-            if not any(map(_is_in_doubt, list_nodes(self._client))):
-                return
+        poll_until(lambda: list_nodes(self._client), lambda nodes: not any(map(_is_in_doubt, nodes)), PATIENCE, 0.5)
 
 
 def _is_in_doubt(node: Node) -> bool:

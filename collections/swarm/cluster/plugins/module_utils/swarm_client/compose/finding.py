@@ -41,9 +41,8 @@ def complete_request(
     first = next((os.path.dirname(source) for source in sources if isinstance(source, str)), start)
     request = replace(request, sources=sources, folder=request.folder or first, is_searched=not request.sources)
     folders = list(dict.fromkeys([*folders, request.folder])) if reads_env else []
-    request = _apply_compose_settings(
-        request.apply_layers(_read_layers(request, shell, paths, folders, {}, Findings()), {})
-    )
+    request = request.apply_layers(_read_layers(request, shell, paths, folders, {}, Findings()), {})
+    request = _apply_compose_settings(request)
     name = read_outline(request)[0] if recall else ""
     stored = recall(name) if recall and name else {}
     return request.apply_layers(_read_layers(request, shell, paths, folders, stored, findings), stored)
@@ -71,10 +70,8 @@ def _read_layers(
         return {SHELL: shell, files: request.read_variables(paths, shell, findings, below=cluster), CLUSTER: cluster}
     local: dict[str, str] = {}
     for folder in folders:
-        local = (
-            request.read_variables(request.choose_env_files([], folder), {**local, **cluster, **shell}, findings)
-            | local
-        )
+        dot_env = request.choose_env_files([], folder)
+        local = request.read_variables(dot_env, {**local, **cluster, **shell}, findings) | local
     return {SHELL: shell, CLUSTER: cluster, DOT_ENV: local}
 
 

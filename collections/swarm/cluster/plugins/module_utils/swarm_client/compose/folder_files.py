@@ -74,11 +74,8 @@ def select_files(folder: str, project: str, left_out: Collection[str], sent: Col
             ):
                 continue
             rules = None if path in sent else known
-            if (
-                rules is not None
-                and not rules.has_path(entry.path)
-                and not any(it.startswith(f"{path}/") for it in sent)
-            ):
+            has_sent_path = any(it.startswith(f"{path}/") for it in sent)
+            if rules is not None and not rules.has_path(entry.path) and not has_sent_path:
                 if not is_folder or any(list_files(entry.path)):
                     found.behind.append(f"{path}/" if is_folder else path)
                     continue
@@ -111,19 +108,15 @@ class _Known:
 
     def ignores_path(self, path: str) -> bool:
         """Return whether a rule names this absolute path."""
-        return bool(
-            _run_git(self._folder, "check-ignore", "--no-index", "--", f"./{os.path.relpath(path, self._folder)}")
-        )
+        relative = os.path.relpath(path, self._folder)
+        return bool(_run_git(self._folder, "check-ignore", "--no-index", "--", f"./{relative}"))
 
 
 def find_sparse_omission(folder: str) -> str:
     """Return the absolute path of a tracked file that a sparse checkout leaves out; "" if there is none."""
     with contextlib.suppress(GitFailed):
-        for line in (
-            _run_git(folder, "ls-files", "-z", "-t").split("\0")
-            if _find_repository_root(os.path.realpath(folder))
-            else ()
-        ):
+        is_in_repository = _find_repository_root(os.path.realpath(folder))
+        for line in _run_git(folder, "ls-files", "-z", "-t").split("\0") if is_in_repository else ():
             if line.startswith("S ") and not os.path.lexists(path := os.path.join(folder, line[2:])):
                 return path
     return ""

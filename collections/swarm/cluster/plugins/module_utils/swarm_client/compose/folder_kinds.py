@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import os
 import posixpath
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 
 from ..deploy.data.project_folders import CONTENT, DATA, KIND_LABELS, MERGED, SEND, format_folder, name_folder_volume
@@ -92,6 +92,10 @@ def _list_label_entries(service: Node, *names: str) -> Iterator[tuple[str, Node,
             yield from ((name, node, word.strip()) for word in (node.value or "").split(","))
 
 
+def _find_innermost(folders: Iterable[Folder]) -> Folder | None:
+    return max(folders, key=lambda it: len(it.source), default=None)
+
+
 def _is_single(service: Node) -> bool:
     counts = (service.get("scale", 1), service["deploy"].get("replicas", 1))
     return max(counts) <= 1 and not service["deploy"].get("mode", "").startswith("global")
@@ -154,9 +158,7 @@ class Folders:
         return not any(it.writers for it in near) and any(list_files(folder.source))
 
     def _decide_kind(self, folder: Folder) -> None:
-        outer = max(
-            (it for it in self._list_parents(folder) if it.is_root), key=lambda it: len(it.source), default=None
-        )
+        outer = _find_innermost(it for it in self._list_parents(folder) if it.is_root)
         if outer is not None and self._belongs_to(folder, outer):
             folder.kind = folder.kind or outer.kind
         else:
@@ -211,8 +213,7 @@ class Folders:
         return ""
 
     def _check_sent_path(self, source: str, node: Node) -> None:
-        around = [it for it in self.all.values() if it.kind and is_inside(source, it.source)]
-        closest = max(around, key=lambda it: len(it.source), default=None)
+        closest = _find_innermost(it for it in self.all.values() if it.kind and is_inside(source, it.source))
         path = format_folder(os.path.relpath(source, self._project.request.folder))
         if not os.path.islink(source) and not any(list_files(source)):  # a file counts as its own
             self._project.findings.refuse(node, f"{path} is missing or empty on this machine; build it first")

@@ -17,10 +17,7 @@ def merge_nodes(old: Node, new: Node, shape: Shape) -> Node:
     if old.value is None:
         return replace(new, tag=OVERRIDE) if old.tag else new
     if isinstance(shape, Items) and not shape.whole:
-        items = [*old, *new]
-        return old.replace_value(
-            list({shape.identity(item): item for item in items}.values()) if shape.identity else items
-        )
+        return old.replace_value(shape.drop_replaced([*old, *new]))
     if isinstance(shape, Names) and isinstance(shape.item, Scalar):  # here, a name without a value has a meaning
         return old.replace_value({**old.value, **new.value})
     if isinstance(shape, Names) or (isinstance(shape, Fields) and not (shape.replaced and shape.replaced(old, new))):
@@ -48,4 +45,4 @@ def drop_overridden_ports(service: Node) -> Node:
         for port in ports
         if port.get("published", "0") == "0" or port.file == last[port.get("published"), port.get("protocol", "tcp")]
     ]
-    return service.replace_value({**service.value, "ports": service["ports"].replace_value(kept)}) if ports else service
+    return service.replace_entry("ports", kept) if ports else service

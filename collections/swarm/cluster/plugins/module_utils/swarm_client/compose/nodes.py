@@ -73,6 +73,10 @@ class Node:
         """Return a node with another value at the same location."""
         return Node(value, self.file, self.line, self.key, self.tag, self.text, self.pwd_base, self.variables)
 
+    def replace_entry(self, name: str, value: Any) -> Node:
+        """Return a mapping in which this key has another value at the same location."""
+        return self.replace_value({**self.value, name: self[name].replace_value(value)})
+
     def wrap(self, value: Any) -> Node:
         """Turn plain data, which may contain nodes, into nodes at this location."""
         if isinstance(value, Node):

@@ -95,7 +95,7 @@ def _load_unmasked_project(request: Request, findings: Findings, name_variable: 
             found, blanks[key] = files.read(key, service, own_variables)
             services[key] = _merge_file_values(service, found, request, own_variables, findings)
     findings.stop_if_refused()
-    document = document.replace_value({**document.value, "services": document["services"].replace_value(services)})
+    document = document.replace_entry("services", services)
     stand_ins = write_stand_ins(document, request, files)
     env_files = [path for path in dict.fromkeys(request.opened) if path not in loader.paths]
     compose_files, replaced = list(dict.fromkeys(loader.paths)), None if given == name else given
@@ -160,9 +160,7 @@ def _merge_file_values(
         own[name] = replace(service["environment"].wrap(variables.get(name)), variables=(name,))
     labels: dict[str, str] = {}
     for path in service["label_file"]:
-        labels.update(
-            env.parse_env_file(request.read_content(path), request.shorten_path(path.value), labels, findings)
-        )
+        labels |= env.parse_env_file(request.read_content(path), request.shorten_path(path.value), labels, findings)
     entries = {name: node for name, node in service.items() if name not in ("env_file", "label_file")}
     entries["environment"] = service["environment"].wrap({**found, **own})
     entries["labels"] = service["labels"].wrap({**labels, **dict(service["labels"].items())})
@@ -200,9 +198,7 @@ class _Loader:
             self._findings.stop_if_refused()
             names = dict(document["services"].items())
             services = {name: self._resolve_extends(document, name, checker, ()) for name in names}
-            document = document.replace_value(
-                {**document.value, "services": document["services"].replace_value(services)}
-            )
+            document = document.replace_entry("services", services)
             for entry in document["include"]:
                 result = _add_included_objects(result, self._load_include(entry, checker, including))
             result = merge_nodes(result, document, FILE)
@@ -211,10 +207,8 @@ class _Loader:
     def _check_document(self, parsed: Node, checker: Checker) -> Node:
         document = checker.check_document(parsed, FILE)
         if checker.local_variables is not None:
-            local = replace(checker, variables=checker.local_variables, findings=Findings()).check_document(
-                parsed, FILE
-            )
-            stored.refuse_choices(document, local, self._request, self._findings)
+            local = replace(checker, variables=checker.local_variables, findings=Findings())
+            stored.refuse_choices(document, local.check_document(parsed, FILE), self._request, self._findings)
         return document
 
     def _resolve_extends(self, document: Node, name: str, checker: Checker, way: tuple[tuple[str, str], ...]) -> Node:
@@ -233,9 +227,8 @@ class _Loader:
             known = [name for name, _node in document["services"].items()]
             raise extends.make_error(f"{document.file} has no service {base!r}{suggest_word(base, known)}")
         own = service.replace_value({key: node for key, node in service.items() if key != "extends"})
-        return own.replace_value(
-            merge_nodes(resolve_tags(self._resolve_extends(document, base, checker, way)), own, SERVICE).value
-        )
+        inherited = resolve_tags(self._resolve_extends(document, base, checker, way))
+        return own.replace_value(merge_nodes(inherited, own, SERVICE).value)
 
     def _load_base_file(self, path: Node, checker: Checker) -> Node:
         key = path.value, id(checker)
@@ -266,7 +259,7 @@ class _Loader:
             entries = {name: add_default_context(service, folder) for name, service in found[kind].items()}
             for name in entries:
                 self.variables_of.setdefault(name, variables)
-            found = found.replace_value({**found.value, kind: found[kind].replace_value(entries)})
+            found = found.replace_entry(kind, entries)
         return found
 
 

@@ -98,11 +98,8 @@ class Request:
         """Read the variables of these env files. Values may refer to `above`, to earlier lines, and to `below`."""
         found: dict[str, str] = {}
         for path in paths:
-            found.update(
-                parse_env_file(
-                    self.read_content(path), self.shorten_path(path.value), {**found, **above}, findings, below
-                )
-            )
+            file = self.shorten_path(path.value)
+            found |= parse_env_file(self.read_content(path), file, {**found, **above}, findings, below)
         return found
 
     def apply_layers(self, layers: Layers, stored: Variables) -> Request:

@@ -52,6 +52,10 @@ class Items:
     short: Callable[[Node], Any] | None = None
     each: Callable[[Node], list[Any]] | None = None
 
+    def drop_replaced(self, items: list[Node]) -> list[Node]:
+        """Return the items without those that a later one replaces."""
+        return list({self.identity(item): item for item in items}.values()) if self.identity else items
+
 
 @dataclass(frozen=True)
 class Names:
@@ -178,8 +182,7 @@ class Checker:
                 found += [self._check_node(part, shape.item, node.key) for part in _expand_item(item, shape)]
             except ValueError as error:
                 self.findings.refuse(item, str(error))
-        found = [item for item in found if item.value is not None]
-        return list({shape.identity(item): item for item in found}.values()) if shape.identity else found
+        return shape.drop_replaced([item for item in found if item.value is not None])
 
     def _check_mapping(self, node: Node, shape: Names | Fields) -> dict[str, Node]:
         if shape.short and not isinstance(node.value, dict):

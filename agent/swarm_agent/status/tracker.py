@@ -16,7 +16,7 @@ from swarm_agent.model.objects import Fault, Node, Service, Task
 from swarm_agent.model.service.ends import EndRecord
 from swarm_agent.model.stack.deployments import Deployment
 from swarm_agent.store.view import Change, Reader
-from swarm_client.rules.words import format_count
+from swarm_client.rules.words import format_count, join_names
 
 from . import access_keys, disks, encryption, faults, floating, images, moves, previews, receivers, releases, stalls
 from .activity import describe_activities, judge_activity
@@ -247,7 +247,6 @@ def _sentence(rows: Iterable[ServiceRow], busy: int, problems: Sequence[Problem]
     parts = [format_count(down, "host is down", "hosts are down")] if down else []
     parts += [failing[0].text] if failing else []
     if nouns:
-        listed = " and ".join(filter(None, (", ".join(nouns[:-1]), nouns[-1])))
-        parts.append(f"{listed} {'needs' if sum(counts.values()) == 1 else 'need'} attention")
+        parts.append(f"{join_names(nouns, len(nouns))} {'needs' if sum(counts.values()) == 1 else 'need'} attention")
     text = " and ".join(parts) or problems[0].text
     return text if text.startswith(problems[0].name + " ") else text[0].upper() + text[1:]

@@ -204,7 +204,7 @@ class ContentCopies:
     async def _start_holder(self, source: str, image: str) -> None:
         name = _name_holder(source)
         if not await self._engine.list_containers([f"{HOLDS}={source}"]):
-            config = (await self._engine.get(dict[str, Any], f"/images/{image}/json")).get("Config") or {}
+            config = await self._engine.read_image_config(image)
             if config.get("Volumes"):  # one could put the image's files over the host's programs
                 raise EngineRefusal(400, f"image {source} cannot be a project's content, because it declares volumes")
             await self._engine.create(name, sleeper(image, {HOLDS: source}, [], config.get("Env") or ()))

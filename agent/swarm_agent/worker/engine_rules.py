@@ -108,10 +108,8 @@ def _hosts(spec: TaskSpec, nodes: Sequence[Node]) -> Iterator[Objection]:
         yield "Resources", f"the memory limit is below the engine's minimum of {LEAST_MEMORY >> 20} MiB"
     most = max((node.description.resources.nano_cpus for node in nodes), default=0)
     if 0 < most < limits.nano_cpus:
-        yield (
-            "Resources",
-            f"the limit is {limits.nano_cpus / 1e9:g} processors, but no host has more than {most / 1e9:g}",
-        )
+        processors = limits.nano_cpus / 1e9
+        yield "Resources", f"the limit is {processors:g} processors, but no host has more than {most / 1e9:g}"
     drivers = {it.name for node in nodes for it in node.description.engine.plugins if it.type == "Log"}
     wanted = spec.log_driver.name if spec.log_driver is not None else ""
     if drivers and wanted not in ("", "none") and drivers.isdisjoint((wanted, f"{wanted}:latest")):

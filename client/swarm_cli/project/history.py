@@ -6,7 +6,8 @@ from swarm_cli.arguments import Commands, add_format, add_verb
 from swarm_cli.output import Output
 from swarm_cli.session import Session
 from swarm_client.api.answers import Json
-from swarm_client.deploy.data.backup_plans import ID, list_finished_backups
+from swarm_client.deploy.data.backup_plans import list_finished_backups
+from swarm_client.resources.backup_jobs import ID
 from swarm_client.resources.history import read_history
 from swarm_client.resources.image_copies import find_lost
 from swarm_client.resources.origins import Entry

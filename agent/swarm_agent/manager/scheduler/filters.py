@@ -49,9 +49,7 @@ def explain(refusals: Iterable[Filter | None]) -> str:
     """Summarize in Swarm's wording how many nodes each filter rejected, most first. Empty if none did."""
     counts = Counter(refusals)
     order = sorted((which for which in Filter if counts[which]), key=lambda which: -counts[which])
-    return "; ".join(
-        which.value.format("1 node" if counts[which] == 1 else f"{counts[which]} nodes") for which in order
-    )
+    return "; ".join(which.value.format(format_count(counts[which], "node")) for which in order)
 
 
 class Demand:
@@ -191,10 +189,8 @@ def _misplaced(demand: Demand, info: NodeInfo) -> Iterator[str]:
     """Objections from constraints, host ports and the limit of replicas on a node."""
     for expression in demand.placement.constraints:
         if not constraints.node_satisfies([expression], info.node):
-            yield (
-                f"constraint {expression} is not satisfied: "
-                f"the node's value is {constraints.actual(expression, info.node)}"
-            )
+            value = constraints.actual(expression, info.node)
+            yield f"constraint {expression} is not satisfied: the node's value is {value}"
     for protocol, port in demand.ports:
         users = [task.name for task in info.tasks.values() if (protocol, port) in host_ports(task)]
         if users:

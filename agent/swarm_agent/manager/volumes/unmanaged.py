@@ -130,10 +130,8 @@ def on_declaration(view: Reader, service: Service) -> list[str]:
         texts += _warn_of_lost_host_rule(service)
     if is_managed(spec.labels) and not mounts:
         texts.append(f"label {LABEL} has no effect: the service mounts no named volume without a driver or options")
-    if is_managed(spec.labels) and spec.update_config is not None and spec.update_config.order == "start-first":
-        texts += ["tasks with managed volumes are updated stop-first, even if they only read or share them"] * bool(
-            mounts
-        )
+    elif is_managed(spec.labels) and spec.update_config is not None and spec.update_config.order == "start-first":
+        texts.append("tasks with managed volumes are updated stop-first, even if they only read or share them")
     return texts
 
 

@@ -19,7 +19,7 @@ from aiohttp import WSMsgType, web
 from msgspec.structs import replace
 
 from swarm_agent.identity.addresses import split_host_port
-from swarm_agent.model.errors import FailedPrecondition, Forbidden, InvalidArgument, NotFound
+from swarm_agent.model.errors import FailedPrecondition, Forbidden, InvalidArgument, NotFound, refusing
 from swarm_agent.model.host.management import RaftJoin
 from swarm_agent.model.objects import Node
 from swarm_agent.model.report.quorum import ManagerPosition
@@ -153,10 +153,8 @@ def _check_member(request: web.Request, node_id: str, member: int) -> None:
 
 async def _raft_member_in(request: web.Request) -> RaftJoin:
     asked = await body_of(request, RaftJoin)
-    try:
+    with refusing("invalid raft member address: "):
         split_host_port(asked.address)
-    except ValueError as error:
-        raise InvalidArgument(f"invalid raft member address: {error}") from None
     return asked
 
 

@@ -12,7 +12,7 @@ import msgspec
 from aiohttp import web
 
 from swarm_agent.manager.dispatcher.dispatcher import Dispatcher
-from swarm_agent.model.errors import ClusterError, Forbidden, InvalidArgument, NoLeader, node_removed
+from swarm_agent.model.errors import ClusterError, Forbidden, InvalidArgument, NoLeader, node_removed, refusing
 from swarm_agent.model.objects import Cluster, Node
 from swarm_agent.model.report.quorum import ManagerPosition
 from swarm_agent.model.times import SECOND, parse_rfc3339
@@ -147,10 +147,8 @@ async def body_of(request: web.Request, kind: type[T]) -> T:
         size = len(body)
     if size > MAX_REQUEST:
         raise InvalidArgument(f"the request is larger than {MAX_REQUEST} bytes")
-    try:
+    with refusing(f"cannot read the body of {request.method} {request.path}: "):  # msgspec's errors are ValueErrors
         return msgspec.json.decode(body, type=kind)
-    except ValueError as error:  # msgspec's errors are ValueErrors
-        raise InvalidArgument(f"cannot read the body of {request.method} {request.path}: {error}") from None
 
 
 def answer(message: object = None) -> web.Response:

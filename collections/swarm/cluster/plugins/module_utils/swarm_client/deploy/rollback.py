@@ -316,7 +316,8 @@ def _plan_change(short: str, spec: ServiceSpec, jobs: set[str], state: State, pl
 
 def _plan_blob_removals(state: State, changed: set[str], specs: list[ServiceSpec]) -> Iterator[Remove]:
     """Yield removals for the secrets and configs that only the undone version uses, except backup passwords."""
-    future = [*(it for it in state.all_services if it["Spec"]["Name"] not in changed), *({"Spec": it} for it in specs)]
+    future = [it for it in state.all_services if it["Spec"]["Name"] not in changed]
+    future += [{"Spec": it} for it in specs]
     for removal, users in list_removals(state, future):
         if removal.kind == "network" or (removal.kind == "secret" and removal.name in state.backup_passwords):
             continue

@@ -20,7 +20,6 @@ from swarm_agent.identity.keys import NodeKeys
 from swarm_agent.identity.state import SavedState, StateFolder, first_manager
 from swarm_agent.manager.control import cluster as cluster_control
 from swarm_agent.manager.control import encryption, labels, levels, roots
-from swarm_agent.manager.control.nodes import AVAILABILITIES
 from swarm_agent.manager.control.roots import public_ca, tls_info
 from swarm_agent.model import limits
 from swarm_agent.model.base import public
@@ -43,6 +42,8 @@ from swarm_agent.pki.tokens import new_token
 from swarm_agent.store.tx import Tx
 from swarm_client.rules.label_rules import Place
 from swarm_client.rules.subnets import DEFAULT_POOL, DEFAULT_SUBNET_SIZE
+
+AVAILABILITIES = ("active", "pause", "drain")
 
 
 def with_defaults(request: InitRequest) -> InitRequest:

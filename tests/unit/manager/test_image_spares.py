@@ -208,7 +208,7 @@ async def test_a_deployment_fails_if_the_copy_does_not_end(world):
     await world.settle()
     assert world.problems() == [("bad", "bring back a, or build and deploy it again")]
     view = world.store.view()
-    assert locations.missing_images(view, view.get(Service, "s")) == [(APP, {"a"}, "amd64")]
+    assert locations.missing_images(view, view.get(Service, "s")) == [(APP, {"a"})]
 
 
 async def test_without_sharing_nothing_is_copied(world):

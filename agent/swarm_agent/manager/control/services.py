@@ -12,8 +12,10 @@ from msgspec.structs import replace
 
 from swarm_agent.access import previews
 from swarm_agent.manager.allocator import ports
+from swarm_agent.manager.orchestrator.defaults import update_config
 from swarm_agent.manager.orchestrator.former_routes import keep_former_routes
-from swarm_agent.manager.predicates import ACTIVE, PAUSED_STATES, UpdatePhase, mode_of, update_state
+from swarm_agent.manager.orchestrator.tasks import changed_ns
+from swarm_agent.manager.predicates import ACTIVE, PAUSED_STATES, UpdatePhase, is_running, mode_of, update_state
 from swarm_agent.model import limits
 from swarm_agent.model.errors import BadRequest, FailedPrecondition, InvalidArgument, Unimplemented, concerning
 from swarm_agent.model.ids import new_id
@@ -28,6 +30,7 @@ from swarm_agent.model.objects import (
     Network,
     Secret,
     Service,
+    Task,
     UpdateStatus,
     Version,
 )
@@ -35,6 +38,8 @@ from swarm_agent.model.routing.answer_checks import begin_check
 from swarm_agent.model.service import tmpfs
 from swarm_agent.model.service.extensions import CRON, allows_manual_runs, bound_ports, publish_addresses
 from swarm_agent.model.specs import NetworkAttachmentConfig, ServiceSpec
+from swarm_agent.model.states import TaskState
+from swarm_agent.model.times import parse_rfc3339
 from swarm_agent.model.volume.project_folders import content_mounts
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
@@ -136,7 +141,8 @@ def update_service(
     else:
         if _is_forced(spec, service.spec):
             require_manual_runs(spec)
-        changed = with_new_spec(service, spec, tx.now, keeps_previous=keeps_previous)
+        is_unproven = update_state(service) in _UNFINISHED or _has_continued_in_vain(tx, service)
+        changed = with_new_spec(service, spec, tx.now, keeps_previous=keeps_previous and is_unproven)
     previews.check_write(tx, changed, service)
     check_dependencies(tx, changed.spec, service.spec)
     routes.check_service(tx, changed.spec, service, shares_routes=shares_routes)
@@ -153,15 +159,14 @@ def update_service(
 
 def with_new_spec(service: Service, spec: ServiceSpec, now: str, *, keeps_previous: bool = False) -> Service:
     """Return the service after a user's update. A version whose answers have not passed their check does not become
-    the target of a rollback, and its check begins again. With `keeps_previous`, neither does one whose update has not
-    completed. Swarm lacks that rule, so a client must ask for it."""
+    the target of a rollback, and its check begins again. With `keeps_previous`, the present version does not become
+    that target either. Swarm lacks that rule for failed updates, so a client must ask for it."""
     check, state = service.answer_check, update_state(service)
     is_accepted = check is None or check.state is CheckState.PASSED or check.excused
     is_unproven = not is_accepted and not state.startswith("rollback")
     never_worked = check is not None and (check.rechecks or check.never_worked)
     previous, previous_version, status = service.spec, service.spec_version, None
-    is_unfinished = state in (UpdatePhase.UPDATING, UpdatePhase.PAUSED)
-    if (is_unproven or keeps_previous) and is_unfinished and service.previous_spec is not None:
+    if (keeps_previous or (is_unproven and state in _UNFINISHED)) and service.previous_spec is not None:
         previous, previous_version = service.previous_spec, service.previous_spec_version or Version()
         status = UpdateStatus(state=UpdatePhase.UPDATING, message="update in progress")  # even if no task is outdated
     return replace(
@@ -175,6 +180,18 @@ def with_new_spec(service: Service, spec: ServiceSpec, now: str, *, keeps_previo
     )
 
 
+def _has_continued_in_vain(tx: Tx, service: Service) -> bool:
+    """Return whether the update has only completed because it ignores failures, and none of its tasks has lasted."""
+    config = update_config(service)
+    if update_state(service) != UpdatePhase.COMPLETED or config.failure_action != "continue":
+        return False
+    tasks = [task for task in tx.find(Task, service_id=service.id) if task.spec == service.spec.task_template]
+    proven_before = parse_rfc3339(tx.now) - config.monitor
+    has_lasted = any(is_running(task) and changed_ns(task) <= proven_before for task in tasks)
+    return not has_lasted and any(task.status.state in (TaskState.FAILED, TaskState.REJECTED) for task in tasks)
+
+
+_UNFINISHED = (UpdatePhase.UPDATING, UpdatePhase.PAUSED)
 _PAUSES: dict[str, str] = dict(zip(ACTIVE, PAUSED_STATES, strict=True))
 _CONTINUES = {paused: active for active, paused in _PAUSES.items()}
 

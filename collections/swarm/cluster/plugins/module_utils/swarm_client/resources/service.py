@@ -370,14 +370,14 @@ class Services:
     def send(self, service, spec, shares_routes=False):
         """Create the service, or update the one that was read. Records the server's warnings.
 
-        An update that has not completed does not become the target of a rollback. Agents before 0.10 ignore that."""
+        An update that has not succeeded does not become the target of a rollback. Agents before 0.10 ignore that."""
         client = self._choose_sender(service, spec)
         query = {"shareRoutes": "1"} if shares_routes else {}
         if service is None:
             answer = client.post("/services/create", spec, **query)
         else:
             version = service["Version"]["Index"]
-            query |= {"keepPrevious": "1"} if read(service, "UpdateStatus.State") in ("updating", "paused") else {}
+            query |= {"keepPrevious": "1"} if read(service, "UpdateStatus.State") else {}
             answer = client.post(f"/services/{service['ID']}/update", spec, version=version, **query)
         self.warnings.extend((answer or {}).get("Warnings") or [])
 

@@ -114,8 +114,8 @@ class Changing:
     @contextlib.contextmanager
     def recorded(self, success: str, origin: Origin) -> Iterator[Recorder]:
         """Make the block an entry of the history."""
-        origin = replace(origin, user=identify_user())
-        recorder = Recorder(self._access.client, self.state.stack, origin, self.outcome.warnings, self.state.history)
+        origin, state = replace(origin, user=identify_user()), self.state
+        recorder = Recorder(self._access.client, state.stack, state.level, origin, self.outcome.warnings, state.history)
         recorder.allowed = self._consent.waived
         with recorder.record_result(success):
             recorder.begin()

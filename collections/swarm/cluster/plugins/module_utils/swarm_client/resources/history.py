@@ -15,6 +15,7 @@ from . import volumes
 from .origins import Entry, Origin, make_beginning, parse_entry
 
 PATH = "/swarm-agent/v1/deployments"
+UNFINISHED = ("running", "interrupted", "failed")
 FORWARD, DOWN = "forward", "down"
 """What a failure may leave: a newer version, because going back was worse, or a site that fails its check."""
 
@@ -26,7 +27,7 @@ def read_history(client: Client, stack: str, level: int) -> list[Entry]:
 
 def find_last_success(entries: Sequence[Entry]) -> Entry:
     """Return the last deployment, rollback or removal that has ended well; empty if there is none."""
-    return next((it for it in reversed(entries) if it.result not in ("running", "interrupted", "failed")), Entry())
+    return next((it for it in reversed(entries) if it.result not in UNFINISHED), Entry())
 
 
 def list_since_success(entries: Sequence[Entry]) -> list[Entry]:
@@ -69,10 +70,10 @@ class Recorder:
     """Records one deployment. `origin` has the initial fields of its entry. An error only adds a warning."""
 
     def __init__(
-        self, client: Client, stack: str, origin: Origin, warnings: list[str], earlier: Sequence[Entry] = ()
+        self, client: Client, stack: str, level: int, origin: Origin, warnings: list[str], earlier: Sequence[Entry]
     ) -> None:
         self._client, self._stack, self._origin, self._warnings = client, stack, origin, warnings
-        self._entry: Entry | None = None
+        self._entry: Entry | None = None if level >= levels.HISTORY else Entry()
         self.allowed: dict[str, str] = {}  # the waived findings; a plan after the builds may add some
         self._earlier = {entry.id for entry in earlier}
         self.is_whole = False  # an end at this moment would leave no mix of two releases
@@ -87,13 +88,11 @@ class Recorder:
         """Create the history entry if it is missing. Call this before each change; a run without changes gets none."""
         if self._entry is None:
             self._entry = Entry()
+            request = make_beginning(self._stack, self._origin, self.allowed)
             with self._warn_on_error():
-                if volumes.read_feature_level(self._client) >= levels.HISTORY:
-                    request = make_beginning(self._stack, self._origin, self.allowed)
-                    self._entry = _write_twice(
-                        lambda: parse_entry(self._client.post(PATH, request)),
-                        lambda: self._find_own_entry("running"),
-                    )
+                self._entry = _write_twice(
+                    lambda: parse_entry(self._client.post(PATH, request)), lambda: self._find_own_entry("running")
+                )
 
     def _find_own_entry(self, result: str) -> Entry | None:
         """Return this deployment's entry if it has this result. Under the lock, only the agent adds another entry,

@@ -34,8 +34,8 @@ def record_release(
     deployment: Deployment, release: Release, lock: Lock, origin: Origin, is_news: bool
 ) -> Iterator[history.Recorder]:
     """Record how the block ends. After a failure, its builds lose their names."""
-    entries = release.state.history
-    recorder = history.Recorder(deployment.client, release.state.stack, origin, deployment.outcome.warnings, entries)
+    stack, level, entries = release.state.stack, release.state.level, release.state.history
+    recorder = history.Recorder(deployment.client, stack, level, origin, deployment.outcome.warnings, entries)
     recorder.allowed, recorder.is_whole = deployment.consent.waived, history.is_whole(entries)
     with recorder.record_result(history.name_success(deployment.options.wait)), _clean_up(deployment, lock):
         recorder.resume(entries)

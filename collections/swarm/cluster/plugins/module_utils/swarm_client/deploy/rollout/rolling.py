@@ -14,6 +14,7 @@ from ...api.parts import answer_check_of, labels_of, node_state_of, spec_of, upd
 from ...api.polling import Tell, ignore
 from ...api.schema import Node, Service, ServiceSpec, Task
 from ...api.waits import explain_wait
+from ...resources.history import UNFINISHED
 from ...resources.rollout import Stability
 from ...rules.reasons import counts_requests
 from .. import progress
@@ -90,7 +91,7 @@ class Rollout:
         self._busy_jobs: set[str] = set()  # those whose earlier run has not ended
         self._restore_images, self._failovers = restore_images, client.count_failovers()
         self._earlier = progress.collect_ended_ids(state.tasks)
-        self._is_resumed = bool(state.history) and state.history[-1].result in ("running", "interrupted", "failed")
+        self._is_resumed = bool(state.history) and state.history[-1].result in UNFINISHED
         self._settled: frozenset[str] = frozenset()
         self._watches: dict[str, Watch] = {}
         self._templates = {

@@ -6,6 +6,7 @@ import argparse
 import gc
 import importlib
 import os
+import re
 import signal
 import sys
 from collections.abc import Sequence
@@ -109,7 +110,7 @@ def _cause(error: ClientError) -> str:
 
 def _remind(options: argparse.Namespace, output: Output, message: str) -> None:
     """Typed as it is shown, advice would act on the folder's stack or on the default cluster."""
-    names_stacks = message.count("`swarm ") == message.count("`swarm -p ")
+    names_stacks = all(" -p " in command for command in re.findall("`swarm [^`]*", message))
     chosen = {"--cluster": options.cluster, "-p": None if names_stacks else options.project_name}
     chosen["--preview"] = None if "preview" in message else options.preview
     if given := " ".join(f"{flag} {value}" for flag, value in chosen.items() if value):

@@ -62,10 +62,7 @@ def add_commands(commands: Commands) -> None:
     add_allow(parser, allow_older="old-value, open", allow_database_change="database", drop_writes="writes")
     add_timeout(parser)
     add_json(parser)
-    parser.set_defaults(
-        interrupted="Updates that have started continue in the cluster; "
-        "run `swarm rollback N` with the same N to finish."
-    )
+    parser.set_defaults(interrupted="Updates that have started continue in the cluster; repeat the command to finish.")
 
 
 def rollback(session: Session, options: argparse.Namespace, output: Output) -> None:
@@ -166,14 +163,14 @@ def _end_failure(
         retreat.tell("The newer version is no better. Rolling back again.")
         present = read_deployed(retreat.access, state.stack)
         move = retreat.move(*prepare_rollback(retreat.access.client, present, kept, retreat.options.uses_key, spared))
+    good = history.find_last_success(state.history)
+    command = f"swarm rollback -p {state.stack} {good.number}"
+    advice = [f"`{command}` goes forward again."] if good.kept and not is_repair else []
     if move.error is not None:
-        return [str(move.error)]
+        return [str(move.error), *advice]
     retreat.finish(move)
     if is_repair:
         recorder.is_whole, recorder.aftermath = True, history.DOWN if move.site_fails else ""
-        return ["the services are rolled back", *move.lines]
-    good = history.find_last_success(state.history)
-    advice = [f"`swarm rollback -p {state.stack} {good.number}` goes forward again."] if good.kept else []
     return ["the services are rolled back", *move.lines, *advice]
 
 

@@ -55,7 +55,7 @@ def choose_deployment(state: State, number: int | None) -> Entry:
     """Return the history entry to restore. Raises ClientError.
 
     The default is the last good deployment after a failure, and otherwise the one before it. After a rollback it is an
-    earlier one, and not the deployment that was just undone."""
+    earlier one, and not the deployment that was just undone. The retry of an unfinished rollback has the same one."""
     entries, kept = {it.number: it for it in state.history}, [it for it in state.history if it.kept]
     choices = f"the cluster keeps {', '.join(str(it.number) for it in kept) or 'none'}; see `swarm history`"
     if number is not None:
@@ -77,9 +77,11 @@ def choose_deployment(state: State, number: int | None) -> Entry:
         restored = entry.restores if 0 < entry.restores < entry.number else 0
         return find_version(entries[restored]) if restored in entries else restored or entry.number
 
-    if kept and kept[-1] is state.history[-1] and state.services:
-        present = find_version(kept[-1])
-        kept = [it for it in kept if it.number < present]
+    if kept and state.services:
+        older = [it for it in kept if it.number < find_version(kept[-1])]
+        attempts = [it for it in state.history if it.number > kept[-1].number]
+        if all(older and it.restores == older[-1].number for it in attempts):
+            kept = older
     if not kept:
         raise ClientError(f"stack {state.stack} has no earlier deployment to restore: {choices}")
     return kept[-1]

@@ -157,7 +157,9 @@ def advise_data_restore(
         for backup in list_finished_backups(entry):
             first.setdefault(backup["Volume"], (entry, backup))
     together: dict[str, list[tuple[Entry, DeploymentBackup]]] = {}
-    for entry, backup in first.values():
+    for name, (entry, backup) in first.items():
+        if has_restored_data([entry], [it for it in volumes if it["Name"] == name]):  # again, it would lose writes
+            continue
         together.setdefault(backup["Snapshot"].get("Job") or backup["Volume"], []).append((entry, backup))
     lines = []
     for members in together.values():

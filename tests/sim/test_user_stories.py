@@ -24,6 +24,16 @@ def test_attempts_at_a_bad_service_keep_its_other_replicas_and_the_way_back(seco
     assert "0 of 3 tasks running the new version, and 2 the old one" in results[2].error
 
 
+def test_an_update_that_continues_despite_its_failures_is_no_way_back():
+    *_, rollback = check(Project(continues=True), GOOD_SERVICE, BAD_SERVICE, BAD_SERVICE, RollBackService())
+    assert rollback.code == 0
+
+
+def test_status_reports_a_first_release_that_has_failed():
+    [release] = check(Project(database=True, migration=True), Deploy(flaw=Flaw.MIGRATION))
+    assert release.code == 1
+
+
 def test_the_outage_of_one_release_does_not_excuse_the_next():
     *_, last = check(BEHIND_PROXY, Deploy(), Deploy(flaw=Flaw.PORT, hurries=True), Deploy(flaw=Flaw.PAGE))
     assert "GET /order answered 500" in last.error and "`swarm logs -p shop --requests`" in last.error
@@ -189,9 +199,28 @@ def test_the_errors_of_the_release_before_the_last_good_one_excuse_nothing():
 def test_one_rollback_returns_once_the_data_is_restored(attempts):
     steps = Deploy(), Deploy(flaw=Flaw.DROP_AND_WORKER), FollowAdvice(), *attempts, RollBack()
     _, _, restore, *_, rollback = check(Project(worker=True, database=True, migration=True), *steps)
-    assert "volume restore" in restore.line and rollback.code == 0
+    assert "volume restore" in restore.line and rollback.code == 0 and "volume restore" not in rollback.text
 
 
 def test_a_first_route_is_checked_again_after_its_backend_is_pruned():
     _, release = check(Project(proxy=True), Deploy(only="web"), Deploy(flaw=Flaw.OLD_NAME))
     assert release.code == 1 and "answered 502" in release.error
+
+
+@pytest.mark.parametrize("strike", [Strike.KILL, Strike.CTRL_C, Strike.ERROR])
+def test_the_retry_of_a_rollback_has_the_same_target(strike):
+    steps = Deploy(), Deploy(), RollBack(fault=Fault(strike, 5, writes=True)), Repeat()
+    _, _, first, retry = check(Project(worker=True), *steps)
+    assert first.code and "runs deployment 1" in retry.text
+
+
+def test_a_deployment_of_one_service_does_not_hide_an_interrupted_release():
+    steps = Deploy(), Deploy(fault=Fault(Strike.KILL, 5, writes=True, late=True)), Deploy(only="worker"), Deploy()
+    _, first, *_ = check(Project(worker=True), *steps)
+    assert first.struck.endswith("/update")
+
+
+def test_a_lost_answer_does_not_keep_a_deployment_out_of_the_history():
+    for number in range(20, 40):
+        _, release = check(Project(), Deploy(), Deploy(fault=Fault(Strike.ERROR, number)))
+        assert "not recorded" not in release.text

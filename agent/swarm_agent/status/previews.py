@@ -6,12 +6,11 @@ from swarm_agent.manager import history
 from swarm_agent.model.image.images import BUILDS
 from swarm_agent.model.objects import CheckState, Service
 from swarm_agent.model.routing.routes import routing
-from swarm_agent.model.stack.deployments import DeploymentResult
 from swarm_agent.model.stack.previews import Preview
 from swarm_agent.store.view import Reader
 from swarm_client.rules.preview_names import read_stack
 
-from .releases import is_locked
+from .releases import describe_ending, is_locked
 from .schema import PreviewRow, Problem
 from .services import summarize
 
@@ -32,11 +31,11 @@ def judge_health(view: Reader, preview: Preview, now: int) -> tuple[str, str]:
         return "removed", ""
     if is_locked(view, preview.id, now):
         return "deploying", ""
-    entries, services = history.of_stack(view, preview.id), history.services_of(view, preview.id)
-    if entries and entries[-1].result is DeploymentResult.FAILED:
-        return "failed", f"deployment {entries[-1].number} has failed"
-    if entries and entries[-1].result in (DeploymentResult.RUNNING, DeploymentResult.INTERRUPTED):
-        return "failed", f"deployment {entries[-1].number} was interrupted"
+    services = history.services_of(view, preview.id)
+    # The removal of a stuck migration does not deploy the branch.
+    entries = history.list_releases(view, preview.id) if services else history.of_stack(view, preview.id)
+    if entries and entries[-1].result in history.UNFINISHED:
+        return "failed", describe_ending(entries[-1])
     summaries = [summarize(view, service, now) for service in services]
     if not any(it.row.wanted for it in summaries if not it.row.mode.endswith("job")):
         return "stopped", ""

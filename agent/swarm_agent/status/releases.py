@@ -19,12 +19,14 @@ from swarm_agent.model.times import SECOND, parse_rfc3339
 from swarm_agent.store.view import Reader
 from swarm_client.rules.job_labels import describe_left_job
 from swarm_client.rules.locks import name_lock
+from swarm_client.rules.partial_commits import ONLY, has_deployed
 
 from .schema import DeploymentRow, Problem, ServiceRow
 
 SUSPECT_PERIOD = 24 * 3600 * SECOND
 """How long a deployment is the likely cause when tasks fail."""
 _LOCK_EXPIRY = 30 * SECOND
+_MIXED = "may run parts of two releases"
 
 
 def is_locked(view: Reader, stack: str, now: int) -> bool:
@@ -34,21 +36,24 @@ def is_locked(view: Reader, stack: str, now: int) -> bool:
 
 def find_problems(view: Reader, newest: Iterable[DeploymentRow], now: int) -> Iterator[Problem]:
     """Yield a problem for each Compose project that a failed or interrupted deployment has not left as it was."""
-    for row in (it for it in newest if it.result not in history.RESTORABLE and levels.current(view) >= V0_9):
-        entries = history.of_stack(view, row.stack)
-        good = next((it for it in reversed(entries) if it.kept), None)
-        failed = [it for it in entries if good and it.number > good.number and it.result in history.UNFINISHED]
-        if good is None or not failed or is_locked(view, row.stack, now):
+    for row in (it for it in newest if it.result not in history.RESTORABLE or ONLY in it.commit):
+        if levels.current(view) < V0_9 or is_locked(view, row.stack, now):
             continue
-        if (found := _describe_release(view, good, failed)) and history.services_of(view, row.stack):
+        entries = history.list_releases(view, row.stack)
+        found = _describe_failures(view, entries) or _describe_leftovers(view, entries)
+        if found and history.services_of(view, row.stack):
             name = f"stack {row.stack}"
             yield Problem(
                 kind="cluster", id=f"release-{row.stack}", name=name, text=f"{name} {found[0]}", reason=found[1]
             )
 
 
-def _describe_release(view: Reader, good: Deployment, failed: list[Deployment]) -> tuple[str, str] | None:
-    """Return what is wrong after the deployments that have `failed` since the `good` one, and why."""
+def _describe_failures(view: Reader, entries: list[Deployment]) -> tuple[str, str] | None:
+    """Return what is wrong after the deployments that have failed since the last good one, and why."""
+    good = next((it for it in reversed(entries) if it.kept), None)
+    failed = [it for it in entries if it.number > (good.number if good else 0) and it.result in history.UNFINISHED]
+    if not failed or good is None:
+        return _describe_first_release(view, failed[-1]) if failed else None
     last, stack = next((it for it in reversed(failed) if it.aftermath), failed[-1]), good.stack
     if last.aftermath is Aftermath.DOWN:
         fact = f"its site did not work when deployment {last.number} ended"
@@ -59,10 +64,39 @@ def _describe_release(view: Reader, good: Deployment, failed: list[Deployment]) 
         return "runs parts of a failed release", f"{fact}; correct the release, and run `swarm deploy`"
     if last.whole or not (changed := _list_changed_services(view, good)):
         return None
-    ending = "has failed" if last.result == DeploymentResult.FAILED else "was interrupted"
-    fact = f"deployment {last.number} {ending} after it had changed {', '.join(changed)}"
+    fact = f"{describe_ending(last)} after it had changed {', '.join(changed)}"
     advice = f"`swarm rollback -p {stack}` restores deployment {good.number}, and `swarm deploy` tries again"
-    return "may run parts of two releases", f"{fact}; {advice}"
+    if last.restores not in (0, good.number):
+        command = f"swarm rollback -p {stack}"
+        advice = f"`{command} {last.restores}` finishes this rollback, and `{command} {good.number}` undoes it"
+    return _MIXED, f"{fact}; {advice}"
+
+
+def _describe_leftovers(view: Reader, entries: list[Deployment]) -> tuple[str, str] | None:
+    """A deployment of some services does not finish the release that has changed the others."""
+    for index, (failed, following) in enumerate(itertools.pairwise(entries)):
+        good = next((it for it in reversed(entries[:index]) if it.kept), None)
+        if good is None or failed.result not in history.UNFINISHED or failed.whole or not following.kept:
+            continue
+        later = [it.commit for it in entries[index:] if it.result in history.RESTORABLE]
+        changed = (name.removeprefix(f"{good.stack}_") for name in _list_changed_services(view, good))
+        if left := [short for short in changed if not any(has_deployed(commit, short) for commit in later)]:
+            fact = f"{describe_ending(failed)} after it had changed {', '.join(left)}"
+            return _MIXED, f"{fact}; `swarm deploy` without the names of services finishes it"
+    return None
+
+
+def _describe_first_release(view: Reader, last: Deployment) -> tuple[str, str] | None:
+    """A first release has nothing to return to, so its services stay."""
+    if not any(follows_compose(it.spec.labels) for it in history.services_of(view, last.stack)):
+        return None
+    advice = f"`swarm deploy` tries again, and `swarm down -p {last.stack}` removes its services"
+    return "is only partly deployed", f"{describe_ending(last)}, and none has succeeded; {advice}"
+
+
+def describe_ending(entry: Deployment) -> str:
+    """Say how a deployment has ended that has not succeeded."""
+    return f"deployment {entry.number} {'has failed' if entry.result == DeploymentResult.FAILED else 'was interrupted'}"
 
 
 def find_left_jobs(view: Reader, rows: Iterable[ServiceRow], now: int) -> Iterator[Problem]:

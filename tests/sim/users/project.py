@@ -69,7 +69,12 @@ class Project:
     visitors: bool = False  # five a second
     key: bool = False  # the command logs in with an access key
     rolls_back: bool = False  # the failure action of the service that swarm_service declares
+    continues: bool = False  # that action, unless it rolls back
     is_near: bool = False  # the client's requests take little time, so it polls more often
+
+    @property
+    def failure_action(self):
+        return "rollback" if self.rolls_back else "continue" if self.continues else "pause"
 
     def select_flaws(self, flaw):
         """Return the parts of a flaw that this project can have."""

@@ -18,7 +18,7 @@ from dataclasses import dataclass
 from .programs import SLOW_START
 from .project import STACK, Flaw
 from .sight import Sight
-from .terminal import Result
+from .terminal import KILLED, Result
 
 LONGEST_OUTAGE = 60  # seconds for which a release that can be seen to fail may cost the visitors
 TIMED_OUT = re.compile("not ready after|not converged after")
@@ -105,6 +105,8 @@ class StackRules:
         self._has_warned = False  # the last success asked the user to check the site
         self._was_calm = False  # the status had no problems before the last command
         self._has_returned = False  # the last command was a failed release that has gone back from there
+        self._unfinished_target = 0  # the deployment that a rollback without a number has not finished restoring
+        self._unjudged = {}  # what an interrupted release has left, and no deployment of some services has replaced
 
     def judge_any(self, act, may_wait):
         self._has_returned = False
@@ -133,6 +135,16 @@ class StackRules:
             self._require_migration_named(result.error, "the error")
         self._was_calm = False
         self._note_ending(act)
+        self._note_unjudged(act, wanted)
+
+    def _note_unjudged(self, act, wanted):
+        left = act.after.declared
+        if act.result.code == 0:
+            self._unjudged = {name: code for name, code in self._unjudged.items() if name not in wanted}
+        elif act.result.code == KILLED and self._home is not None and act.new_entry is not None:
+            self._unjudged |= {name: code for name, code in left.items() if code != self._home.get(name)}
+        elif act.new_entry is not None:
+            self._unjudged = {}
 
     def _judge_pages(self, act):
         lost = (self._pages | act.before.pages) - act.after.pages
@@ -170,22 +182,32 @@ class StackRules:
             if restored is not None:  # else the cluster has found it, as a stack that had no history
                 require(after.runs(restored), 1, "a rollback has not restored its version", after.running)
             require("/" in after.pages or "/" not in act.before.pages, 1, "a rollback has taken the site down")
-        is_repair = self._has_failed and number is None and act.is_undisturbed and "--allow" not in result.error
+        entry, is_retry = act.new_entry, bool(self._unfinished_target) and number is None
+        if is_retry and entry is not None:
+            require(entry.restores == self._unfinished_target, 2, "the retry of a rollback has another target")
+        is_repair = self._has_failed and number is None and not is_retry
+        is_repair = is_repair and act.is_undisturbed and "--allow" not in result.error
         if is_repair and last_good and not is_worse(last_good, after):
             has_returned = result.code == 0 and after.declared == last_good
             require(has_returned, 2, "a rollback has not given the last good version", after.declared)
         if result.code and number is None and act.is_undisturbed and "/" in act.before.pages:
             require("/" in after.pages, 3, "a failed rollback has left the site down")
         self._note_ending(act)
+        if entry is not None:
+            self._unjudged = {}
+            if entry.result != "succeeded" and number is None and entry.restores != max(self._good, default=0):
+                self._unfinished_target = entry.restores
 
     def may_refuse_rollback(self, act, number):
         """Return whether going back is worse, as when the version needs a dropped column: data is never undone."""
-        target = self._good.get(number or max(self._good, default=0))
+        target = self._good.get(number or self._unfinished_target or max(self._good, default=0))
         return target is not None and is_worse(target, act.after)
 
     def _note_ending(self, act):
         """A command that has left no entry has changed nothing, and the cluster cannot know that it has failed."""
         entry, after = act.new_entry, act.after
+        if entry is not None:
+            self._unfinished_target = 0
         if entry is not None and entry.result == "succeeded":
             self._good[entry.number] = self._home = after.declared
             self._pages, self._has_failed = after.pages, False
@@ -200,6 +222,7 @@ class StackRules:
     def note_removal(self, act):
         if act.after.declared != act.before.declared or act.new_entry is not None:
             self._home, self._pages, self._has_failed = None, frozenset(), False
+            self._unfinished_target, self._unjudged = 0, {}
         if not act.after.entries:
             self._good.clear()
 
@@ -218,6 +241,9 @@ class StackRules:
         self._was_calm, self._has_returned = not problems, False
         if problems or not sight.has_all_hosts:
             return
+        require(self._good or not sight.declared, 4, "no problems, but no release has ever succeeded", sight.declared)
+        unjudged = self._unjudged.items() & sight.declared.items()
+        require(not unjudged, 4, "no problems, but parts of an interrupted release run", unjudged)
         if self._home is not None:
             require(
                 sight.declared == self._good[max(self._good)], 4, "no problems, but a mixed release", sight.declared
@@ -244,7 +270,7 @@ class ServiceRules:
     def has_good_version(self):
         return self._good is not None
 
-    def judge_declare(self, act, wanted):
+    def judge_declare(self, act, wanted, spares_replicas):
         result, after = act.result, act.after
         if result.code == 0:
             require(after.runs({self._name: wanted}), 1, "the task is ok, but its version does not run", after.running)
@@ -257,7 +283,7 @@ class ServiceRules:
             has_arrived = not result.struck or after.declared != act.before.declared
             self._has_failed = self._has_failed or has_arrived
             # With Swarm's default, a failed update pauses, and it has cost one replica.
-            if self._good and act.is_undisturbed:
+            if self._good and act.is_undisturbed and spares_replicas:
                 left = after.running.get(self._name, []).count(self._good)
                 require(left >= after.replicas[self._name] - 1, 3, "retries cost more and more replicas", left)
 

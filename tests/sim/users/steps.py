@@ -303,13 +303,15 @@ class DeclareService(Command):
         user.service_version = Version(user.count(), 0, frozenset([Flaw.CRASH] if self.is_bad else []))
 
     async def execute(self, user):
-        image, action = user.service_version.image, "rollback" if user.project.rolls_back else "pause"
+        image, action = user.service_version.image, user.project.failure_action
         options = {"name": SERVICE, "image": image, "args": ["web"], "replicas": 3, "wait_timeout": TIMEOUT}
         options["healthcheck"] = {"test": ["CMD", "check"]}
         command = user.terminal.play("swarm_service", self.fault, update_config={"failure_action": action}, **options)
-        # A first version has no update that could pause, and Swarm restarts its tasks for ever.
-        act = await user.act(command, stack="", may_wait=not user.service_rules.has_good_version)
-        user.service_rules.judge_declare(act, Code("web", image))
+        # A first version has no update that could pause, and Swarm restarts its tasks for ever. So it does on request.
+        act = await user.act(
+            command, stack="", may_wait=action == "continue" or not user.service_rules.has_good_version
+        )
+        user.service_rules.judge_declare(act, Code("web", image), spares_replicas=action != "continue")
 
 
 @step

@@ -6,9 +6,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 
 from ..api.schema import Beginning, Deployment, DeploymentBackup, DeploymentInputs, ProjectSource
+from ..rules.partial_commits import ONLY, has_deployed
 from .inputs import Inputs
-
-_ONLY = "(only "
 
 
 @dataclass(frozen=True)
@@ -40,7 +39,7 @@ class Revision:
 
     @property
     def commit_id(self) -> str:
-        return self.commit.partition(_ONLY)[0].strip().removesuffix("-dirty")
+        return self.commit.partition(ONLY)[0].strip().removesuffix("-dirty")
 
     @property
     def is_clean(self) -> bool:
@@ -50,7 +49,7 @@ class Revision:
     @property
     def is_partial(self) -> bool:
         """Whether it is about only some services."""
-        return _ONLY in self.commit
+        return ONLY in self.commit
 
 
 @dataclass(frozen=True)
@@ -92,9 +91,7 @@ class Entry(Revision):
     json: Deployment = field(default_factory=Deployment)
 
     def has_deployed(self, service: str) -> bool:
-        """Return whether it deployed this service from the files, and did not just record its existing spec."""
-        named = self.commit.partition(_ONLY)[2]
-        return not named.endswith(")") or service in named[:-1].split(", ")  # the cluster cuts a long list off
+        return has_deployed(self.commit, service)
 
 
 def parse_entry(found: Deployment) -> Entry:
@@ -156,4 +153,4 @@ def make_beginning(stack: str, revision: Revision, allowed: dict[str, str]) -> B
 
 def limit_origin(origin: Origin, services: list[str]) -> Origin:
     """Mark the origin as a deployment of only these services, if any. Other services may run another commit."""
-    return replace(origin, commit=f"{origin.commit} {_ONLY}{', '.join(services)})".strip()) if services else origin
+    return replace(origin, commit=f"{origin.commit} {ONLY}{', '.join(services)})".strip()) if services else origin

@@ -159,6 +159,8 @@ class StackRules:
         after, home = act.after, self._home
         if home is None or act.new_entry is None:  # nothing to return to, or refused before any change
             return
+        if home not in self._good.values():  # the history cannot restore a version that a release has gone forward to
+            home = act.before.declared
         if can_serve(home, after.schema) or "/" not in self._pages:
             is_forward = is_worse(home, after) and "forward again" in act.result.error
             require(after.declared == home or is_forward, 3, "a failed release has not gone back", after.declared)

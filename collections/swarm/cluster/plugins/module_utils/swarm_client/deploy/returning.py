@@ -1,7 +1,8 @@
 """Returns a failed release as a whole.
 
 1. What has failed together goes back together: each service that the deployment has changed, created or removed.
-   After a deployment that left the stack mixed, all services go back to the last good deployment.
+   After a deployment that left the stack mixed, all services go back to the last good deployment, unless that is
+   known to fail.
 2. Data is never undone. A migration stays, and so does a database on a new image (plan/staying.py).
 3. The return belongs to the failed entry of the history, so `swarm rollback` afterwards goes no further back.
 4. If the old version answers worse, as after a migration, the services go forward again (retreat.py).
@@ -34,7 +35,7 @@ from .graphs import collect_reachable
 from .kept import as_deployed
 from .plan.services import force_new_tasks
 from .plan.staying import INITIALISING, find_newly_guarded, find_staying
-from .rollback import find_newer_jobs, plan_rollback
+from .rollback import find_newer_jobs, find_refutation, plan_rollback
 from .rollout.rolling import Rollout
 from .state import State
 
@@ -114,7 +115,7 @@ class FailedRelease:
         if leftovers:
             report.append(f"still on another image than deployment {good.number}: {', '.join(leftovers)}")
         # A rollback would cut an import short, or restore a version that is known not to work.
-        is_harmful = INITIALISING in reasons.values() or history.find_forward(state.history)
+        is_harmful = INITIALISING in reasons.values() or find_refutation(state)
         if (reasons or leftovers) and not is_harmful:
             report.append(f"`swarm rollback {good.number}` returns these services too.")
         migrations = [it for it in find_newer_jobs(former, state) if it not in self.plan.smoke_tests]
@@ -151,7 +152,7 @@ class FailedRelease:
     ) -> tuple[dict[str, KeptService], set[str]]:
         """Return the services to restore, and the names that are no part of the release. A change that was made
         between two deployments, as with `swarm scale`, is newer than what the history has kept."""
-        if not history.is_whole(self.before.history):
+        if not history.is_whole(self.before.history) and not find_refutation(self.before):
             return kept, set()
         former = {name: kept.get(name, _UNRECORDED) | {"Spec": it["Spec"]} for name, it in self.before.services.items()}
         planned = {*(change.name for change in self.plan.services.values()), *self.plan.removed_services}

@@ -63,9 +63,7 @@ def choose_deployment(state: State, number: int | None) -> Entry:
             raise ClientError(f"deployment {number} of {state.stack} cannot be restored: {choices}")
         return entries[number]
 
-    forward = history.find_forward(state.history)
-    until_then = [it for it in state.history if forward and it.number <= forward.number]
-    if kept and state.services and forward and not has_restored_data(until_then, state.volumes):
+    if kept and state.services and (forward := find_refutation(state)):
         raise ClientError(
             f"deployment {forward.number} has found that deployment {kept[-1].number} fails the check, "
             "so nothing was changed",
@@ -85,6 +83,13 @@ def choose_deployment(state: State, number: int | None) -> Entry:
     if not kept:
         raise ClientError(f"stack {state.stack} has no earlier deployment to restore: {choices}")
     return kept[-1]
+
+
+def find_refutation(state: State) -> Entry | None:
+    """Return the entry that has found that the last kept deployment fails, unless the data was restored since."""
+    forward = history.find_forward(state.history)
+    until_then = [it for it in state.history if forward and it.number <= forward.number]
+    return None if has_restored_data(until_then, state.volumes) else forward
 
 
 def plan_rollback(state: State, kept: dict[str, KeptService], spared: Collection[str] = ()) -> Plan:

@@ -10,7 +10,7 @@ from swarm_client.deploy.rollout.site import SiteCheck
 from tests.sim.users import programs, user
 from tests.sim.users.project import Flaw, Project, Version
 from tests.sim.users.search import check
-from tests.sim.users.steps import DeclareService, Deploy, FollowAdvice, Repeat, RollBack, RollBackService
+from tests.sim.users.steps import DeclareService, Deploy, Down, FollowAdvice, Repeat, Restore, RollBack, RollBackService
 from tests.sim.users.wire import Fault, Strike
 
 BEHIND_PROXY = Project(proxy=True, healthcheck=True, visitors=True)
@@ -224,3 +224,16 @@ def test_a_lost_answer_does_not_keep_a_deployment_out_of_the_history():
     for number in range(20, 40):
         _, release = check(Project(), Deploy(), Deploy(fault=Fault(Strike.ERROR, number)))
         assert "not recorded" not in release.text
+
+
+def test_the_removal_of_a_stack_keeps_the_password_of_its_backups():
+    steps = Deploy(), Deploy(), Down(by_module=True), Repeat(), Restore()
+    _, _, removal, again, restore = check(Project(database=True, migration=True), *steps)
+    assert "secret shop_backups_v1 was kept" in removal.text and "removed" not in again.text and restore.code == 0
+
+
+def test_a_failed_release_does_not_return_to_a_version_that_is_known_to_fail():
+    killed = Deploy(flaw=Flaw.BLANK, fault=Fault(Strike.KILL, 2, writes=True, late=True))
+    steps = Deploy(), Deploy(flaw=Flaw.DROP_AND_WORKER), killed, Repeat()
+    *_, retry = check(Project(worker=True, migration=True, smoke_test=True), *steps)
+    assert "the site answers as before" in retry.error and "forward" not in retry.text

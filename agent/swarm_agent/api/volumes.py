@@ -48,13 +48,14 @@ async def inspect(context: Context) -> Response:
 
 def _with_backup(view: View, info: VolumeInfo, uses: dict[str, Coverage] | None = None) -> VolumeInfo:
     now = time.time_ns()
-    found = assess_backups(view, info.id, now)
+    found, state = assess_backups(view, info.id, now), view.get(BackupState, info.id) or BackupState()
     info = replace(
         info,
         last_backup=found.last_time,
         backup_problem=found.problem,
         backup_warning=found.warning,
-        backup_passwords=state.passwords if (state := view.get(BackupState, info.id)) is not None else [],
+        backup_passwords=state.passwords,
+        backup_keys=state.plan.keys_secret if state.passwords else "",
         proof=_proof(schedule.health(view, info.id, now, uses)),
         offsite=_offsite(offsite_health.assess_copy(view, info.id, now)),
     )

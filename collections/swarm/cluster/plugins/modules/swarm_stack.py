@@ -36,6 +36,7 @@ options:
   state:
     description:
       - Whether the stack should exist. V(absent) finds the stack's objects by their label and needs no compose file.
+        Volumes stay, and so do the secrets that open their backups.
     type: str
     choices: [present, absent]
     default: present

@@ -1616,6 +1616,7 @@ class VolumeInfo(TypedDict, total=False):
     BackupProblem: str
     BackupWarning: str
     BackupPasswords: list[str]
+    BackupKeys: str
     MoveWarning: str
     Proof: ProofInfo
     Offsite: OffsiteInfo

@@ -213,8 +213,11 @@ def plan_removals(desired: Desired, state: State, names: Names, options: Options
         kind, name = removal.kind, removal.name
         if name in wanted[kind] or (kind == "network" and not options.prune):
             continue
-        opens_backups = name in state.backup_passwords or (not desired.stack_file and is_backup_password(name, future))
-        if kind == "secret" and desired.services and opens_backups:
+        is_password = name in state.backup_passwords or (not desired.stack_file and is_backup_password(name, future))
+        is_last_login = not desired.services and any(name == it.get("BackupKeys") for it in state.volumes)
+        if kind == "secret" and (is_password or is_last_login):
+            if not desired.services:
+                plan.warn(NOT_APPLIED, name, f"secret {name} was kept: the backups of a volume need it")
             continue
         if not users or not desired.services:  # the removal of a stack fails if something must stay
             plan.changes.append(removal)

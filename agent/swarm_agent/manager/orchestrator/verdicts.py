@@ -247,7 +247,9 @@ def _judge_failures(findings: AnswerFindings) -> Judgement:
     old = findings.before + findings.old
     evidence = _describe_traffic(findings.new, excused, old)
     # The old version's failures during the check would hide that the new one is worse than the site has been.
-    if not _exceeds(new, old) and not (findings.old.failed >= IN_A_ROW and _is_clearly_worse(new, findings.before)):
+    is_old_broken = not findings.before.failed and findings.old.share >= WARNING_SHARE  # as after a migration
+    past = findings.before + ASSUMED if is_old_broken else findings.before
+    if not _exceeds(new, old) and not (findings.old.failed >= IN_A_ROW and _is_clearly_worse(new, past)):
         is_high = findings.new.share >= WARNING_SHARE or _exceeds(findings.new, old)
         is_odd = findings.new.failed >= MIN_FAILED and is_high
         return Judgement(Verdict.ODD if is_odd else Verdict.GOOD, evidence)

@@ -21,6 +21,7 @@ from ..data.backup_plans import list_backup_triggers
 from ..data.project_folders import PATH
 from ..desired import Desired, Step
 from ..graphs import collect_reachable
+from ..progress import FAILED, judge_outcome
 from ..state import FILES, State, list_mounts
 
 PARTIAL = Kind("partial", Severity.ERROR, "the other service", "The named services cannot be deployed alone.")
@@ -126,6 +127,13 @@ def _has_replicas(spec: ServiceSpec | None) -> bool:
     return spec is not None and replicas_of(spec) != 0
 
 
+def _awaits_failed_job(short: str, job: str, state: State) -> bool:
+    """The cluster ends the update of a service that runs, but the first tasks of one would wait for ever."""
+    own_id, found = (state.find_service(short) or {}).get("ID"), state.find_service(job) or {}
+    is_running = any(task["ServiceID"] == own_id for task in state.running_tasks)
+    return not is_running and judge_outcome(found, state.list_tasks(found)) == FAILED
+
+
 def _explain_ties(other: str, whole: Desired, state: State, plan: Plan) -> Iterator[str]:
     """Yield the reasons why the plan cannot leave this service out."""
     spec = state.find_spec(other)
@@ -134,6 +142,8 @@ def _explain_ties(other: str, whole: Desired, state: State, plan: Plan) -> Itera
     for short in plan.services:
         if other in whole.steps[short]["after"] and not _has_replicas(spec):
             yield f"the tasks of {short} would wait for {other}, which does not run"
+        elif whole.steps[short]["after"].get(other) == "completed" and _awaits_failed_job(short, other, state):
+            yield f"the tasks of {short} would wait for {other}, whose last run has failed"
         if short in new_backups:
             yield f"the files ask for a backup of {other} before {short}, but {other} lacks that label so far"
     becoming_managed = plan.volumes - state.managed_names

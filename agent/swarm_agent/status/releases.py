@@ -56,7 +56,7 @@ def _describe_failures(view: Reader, entries: list[Deployment]) -> tuple[str, st
         return _describe_first_release(view, failed[-1]) if failed else None
     last, stack = next((it for it in reversed(failed) if it.aftermath), failed[-1]), good.stack
     if last.aftermath is Aftermath.DOWN:
-        fact = f"its site did not work when deployment {last.number} ended"
+        fact = f"its site was not seen to work when deployment {last.number} ended"
         advice = f"`swarm logs -p {stack} --requests` shows failed requests, and `swarm deploy` checks it again"
         return "may not work", f"{fact}; {advice}"
     if last.aftermath is Aftermath.FORWARD:

@@ -46,7 +46,7 @@ class Aftermath(enum.StrEnum):
     """What a failed deployment or rollback has left, if that is not the last good version at work."""
 
     FORWARD = "forward"  # the old version failed the check too, so the services have a newer one again
-    DOWN = "down"  # the site failed its check in the end
+    DOWN = "down"  # the site did not pass its check in the end
 
 
 class ProjectSource(Object, frozen=True):

@@ -12,7 +12,7 @@ from .changes import NOT_APPLIED
 from .data import folder_reading
 from .deployment import Deployment
 from .phases.planning import Release
-from .progress import FAILED, RETURNED
+from .progress import FAILED, READY, RETURNED
 from .retreat import Retreat, describe_forward
 from .returning import FailedRelease
 from .rollout.applying import Applier
@@ -64,6 +64,7 @@ def _return_release(
     recorder.is_whole = False
     if back.plan.changes:
         retreat.tell(f"Rolling back the release: {error.cause.splitlines()[0]}")
+    was_migrating = bool(describe_running_jobs(access.client, back.state.stack))
     move = retreat.move(back.state, back.plan)
     jobs = describe_running_jobs(access.client, back.state.stack) if move.is_refuted else []  # they may be the cause
     if move.is_refuted and not jobs and (newer := release.list_newer_versions(failed, back)):
@@ -78,7 +79,9 @@ def _return_release(
         undone = [f"on the failed release's version: {names}"] if names else []
         return [error.cause, f"the rollback of the release has failed too: {move.cause}", *undone, REPAIR]
     retreat.finish(move)
-    recorder.is_whole, recorder.aftermath = True, history.DOWN if move.site_fails else ""
+    # A migration that still runs may break the site after its check.
+    is_seen = move.site is not None and move.site.state == READY and not was_migrating
+    recorder.is_whole, recorder.aftermath = True, "" if is_seen or failed.site is None else history.DOWN
     outcome.warnings += [str(it) for it in back.plan.findings if it.kind is not NOT_APPLIED]
     for short, status in outcome.statuses.items():
         if short in back.returned and status.state != FAILED:

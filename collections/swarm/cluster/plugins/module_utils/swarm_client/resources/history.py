@@ -17,7 +17,7 @@ from .origins import Entry, Origin, make_beginning, parse_entry
 PATH = "/swarm-agent/v1/deployments"
 UNFINISHED = ("running", "interrupted", "failed")
 FORWARD, DOWN = "forward", "down"
-"""What a failure may leave: a newer version, because going back was worse, or a site that fails its check."""
+"""What a failure may leave: a newer version, because going back was worse, or a site that has not passed its check."""
 
 
 def read_history(client: Client, stack: str, level: int) -> list[Entry]:

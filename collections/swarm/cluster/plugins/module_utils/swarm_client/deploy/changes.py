@@ -84,6 +84,7 @@ class Repeat(enum.Enum):
     STOPPED = enum.auto()
     NEW_DATA = enum.auto()
     SMOKE_TEST = enum.auto()
+    NEW_ADDRESS = enum.auto()  # of a proxy's backend
     AWAITED = enum.auto()  # a scheduled job becomes a migration
 
 

@@ -15,16 +15,15 @@ from dataclasses import dataclass, replace
 
 from ..api.client import Client
 from ..api.errors import ClientError
-from ..api.parts import image_of, labels_of
+from ..api.parts import image_of
 from ..api.reading import Access
-from ..api.schema import KeptService, Service, ServiceSpec
+from ..api.schema import KeptService, ServiceSpec
 from ..resources import history
-from ..resources.routes import HOST_LABEL
 from ..resources.stack_successors import is_in_the_way
 from ..resources.stack_variables import read_variables
 from ..rules.findings import Consent
 from . import progress
-from .changes import DeclareService, Plan, Remove, describe_migrations
+from .changes import Plan, Remove, Repeat, describe_migrations
 from .checking import find_contested_names
 from .checks.variables import review_rollback
 from .data import folder_reading, merges, writes
@@ -33,7 +32,7 @@ from .deployed import collect_specs, parse_dependencies, plan_restart, read_depl
 from .desired import Desired
 from .graphs import collect_reachable
 from .kept import as_deployed
-from .plan.services import force_new_tasks
+from .plan.proxies import may_restart
 from .plan.staying import INITIALISING, find_newly_guarded, find_staying
 from .rollback import find_newer_jobs, find_refutation, plan_rollback
 from .rollout.rolling import Rollout
@@ -108,8 +107,7 @@ class FailedRelease:
         ]
         unchanged = [short for short in same if short not in returned and state.find_service(short)]
         report = _describe_return(state, plan, unchanged, reasons)
-        if renewed := _renew_proxies(state, plan):
-            plan.changes = [renewed.get(it.short, it) if isinstance(it, DeclareService) else it for it in plan.changes]
+        if renewed := [short for short, it in plan.services.items() if it.repeat is Repeat.NEW_ADDRESS]:
             report.append(describe_proxy_restart(renewed))
         leftovers = [name for name in _list_other_images(former, kept) if name not in reasons]
         if leftovers:
@@ -139,7 +137,8 @@ class FailedRelease:
         culprit = "" if failed.has_bad_answers() else self.before.to_full_name(failed.culprit)
         if specs.pop(culprit, None) and culprit not in before:  # it may be the new name of a pruned service
             pruned = {name: old for name, old in pruned.items() if any(is_in_the_way(old, it) for it in specs.values())}
-        return {name: spec for name, spec in (before | specs).items() if name not in pruned}
+        needed = set(map(self.before.to_full_name, parse_dependencies(before[culprit]) if culprit in before else ()))
+        return {name: spec for name, spec in (before | specs).items() if name not in pruned or name in needed}
 
     def _remove_smoke_tests(self, state: State) -> list[Remove]:
         """A test that has not passed says nothing about the old version. The next deployment creates it again."""
@@ -200,33 +199,13 @@ def prepare_forward(
 def plan_proxy_restart(state: State, applied: Plan) -> Plan:
     """Plan new tasks for the routed services that the return has not created, unless they would lose written files."""
     created = {change.name for change in applied.services.values() if change.current is None}
-    names = [name for name, service in state.services.items() if name not in created and _may_restart(state, service)]
+    names = [name for name, service in state.services.items() if name not in created and may_restart(state, service)]
     return plan_restart(state, names) if names else Plan()
 
 
 def describe_proxy_restart(names: Iterable[str]) -> str:
     """Return the report's line for the routed services that have got new tasks."""
     return f"restarted, so that they find the new address: {', '.join(names)}"
-
-
-def _renew_proxies(state: State, plan: Plan) -> dict[str, DeclareService]:
-    """Return changes with new tasks for the routed services that wait for a created one, and would keep their tasks.
-
-    Their backend is missing, so the site cannot wait for the end of the return to show that they need a restart."""
-    created = {short for short, change in plan.services.items() if change.current is None}
-    renewed = {}
-    for short, change in plan.services.items():
-        if change.current is None or created.isdisjoint(plan.needs[short]) or not _may_restart(state, change.current):
-            continue
-        if change.spec["TaskTemplate"] == change.current["Spec"]["TaskTemplate"]:
-            renewed[short] = replace(change, spec=force_new_tasks(change.spec))
-    return renewed
-
-
-def _may_restart(state: State, service: Service) -> bool:
-    """Return whether a service is routed, and has no written files to lose."""
-    task_ids = (task["ID"] for task in state.list_tasks(service))
-    return HOST_LABEL in labels_of(service) and state.written.keys().isdisjoint(task_ids)
 
 
 def _omit_jobs(specs: dict[str, ServiceSpec]) -> dict[str, ServiceSpec]:

@@ -42,7 +42,7 @@ from .data.backup_plans import BACKUPS, has_restored_data
 from .data.merges import format_order
 from .data.project_folders import ORDER, PATH, format_folder, parse_files_version, read_mount_labels
 from .data.writes import list_writable_content
-from .deployed import drop_job_dependencies, is_one_shot, order_dependencies
+from .deployed import drop_job_dependencies, is_one_shot, order_dependencies, parse_dependencies
 from .desired import Options
 from .plan.objects import list_removals
 from .plan.planning import add_services, order_services
@@ -104,7 +104,7 @@ def plan_rollback(state: State, kept: dict[str, KeptService], spared: Collection
     for short, spec in specs.items():
         _order_files(spec, state.find_spec(short), state, plan)
     skipped = set(map(state.to_short_name, once))
-    declared = {short: it for short, spec in specs.items() if (it := _plan_change(short, spec, skipped, state, plan))}
+    declared = {short: it for short in specs if (it := _plan_change(short, specs, skipped, state, plan))}
     plan.needs = order_services(order_dependencies(specs), declared)
     newer = {name: it for name, it in state.services.items() if name not in kept and name not in left}
     add_services([declared[short] for short in plan.needs if short in declared], newer, Options(prune=True), plan)
@@ -299,13 +299,17 @@ def _rename_blob(spec: ServiceSpec, blob: KeptBlob, name: str) -> None:
         )
 
 
-def _plan_change(short: str, spec: ServiceSpec, jobs: set[str], state: State, plan: Plan) -> DeclareService | None:
-    name, service, spec = state.to_full_name(short), state.find_service(short), drop_job_dependencies(spec, jobs)
+def _plan_change(
+    short: str, specs: dict[str, ServiceSpec], jobs: set[str], state: State, plan: Plan
+) -> DeclareService | None:
+    name, service = state.to_full_name(short), state.find_service(short)
+    spec = drop_job_dependencies(specs[short], jobs)
     current = drop_job_dependencies(service["Spec"], jobs) if service else {}
     if current and mode_of(current) != mode_of(spec):
         fact = f"service {name} was {mode_of(spec)}; remove it first with `swarm down {short}`"
         plan.findings.append(Finding(INVALID, short, fact))
-    repeat = find_repeat_reason(service, state) if service else None
+    backends = [other for other in parse_dependencies(spec) if other in specs]
+    repeat = find_repeat_reason(service, backends, state) if service else None
     if spec == current and not repeat:
         return None
     options = [*OPTIONS, patch.Option("image", IMAGE), *mode_options(mode_of(spec))]

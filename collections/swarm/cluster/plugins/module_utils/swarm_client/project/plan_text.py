@@ -41,6 +41,7 @@ _REPEATS = {
     Repeat.STOPPED: " (start again)",
     Repeat.SMOKE_TEST: " (run again, because it is a smoke test)",
     Repeat.AWAITED: " (run now, because another service waits for it)",
+    Repeat.NEW_ADDRESS: " (restarts, to find a new address)",
     Repeat.NEW_DATA: " (run again, because the data has been replaced)",
 }
 _RESTARTS = {

@@ -25,6 +25,7 @@ from ..state import BUILDS, Image, State
 from . import reruns
 from .ipv6 import choose_ipv6_label
 from .objects import Names
+from .proxies import has_old_address
 from .restarts import NEW_BUILD, Restart, predict_restart, starts_or_stops
 
 LINKS_LABEL = "swarm.task.links"
@@ -37,7 +38,8 @@ def plan_service(
     name, service, current = desired.to_full_name(short), state.find_service(short), state.find_spec(short)
     params, present = _resolve_params(short, given, names, desired, state), labels_of(current or {})
     _add_links(short, params, desired, state)
-    repeat = (repeat or find_repeat_reason(service, state)) if service else None
+    backends = [other for other, condition in desired.steps[short]["after"].items() if condition != "completed"]
+    repeat = (repeat or find_repeat_reason(service, backends, state)) if service else None
     planned = read_wanted(_plan_spec(name, params, current, state.images[short]))
     params["labels"].update(choose_ipv6_label(short, planned, desired, state))
     if reruns.follows_data(planned):
@@ -191,8 +193,8 @@ def force_new_tasks(spec: ServiceSpec) -> ServiceSpec:
     return read_wanted(change)
 
 
-def find_repeat_reason(service: Service, state: State) -> Repeat | None:
-    """Return why a service needs new tasks even with the same spec."""
+def find_repeat_reason(service: Service, backends: list[str], state: State) -> Repeat | None:
+    """Return why a service needs new tasks even with the same spec. `backends`: the planned services that it needs."""
     if progress.CRON_LABEL in labels_of(service):
         return None
     ended = progress.list_ended_slots(service, state.list_tasks(service))
@@ -202,4 +204,6 @@ def find_repeat_reason(service: Service, state: State) -> Repeat | None:
     may_have_stopped = ended and state.level >= levels.COMPOSE_TASKS and not progress.runs_once(service)
     if may_have_stopped or (ended and progress.is_server(service)):
         return Repeat.STOPPED
+    if has_old_address(state, service, backends):
+        return Repeat.NEW_ADDRESS
     return Repeat.PAUSED if not ended and update_state_of(service) in PAUSED else None

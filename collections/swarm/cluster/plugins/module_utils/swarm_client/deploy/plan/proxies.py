@@ -1,0 +1,33 @@
+"""Decides when a routed service needs new tasks because of its backend. No I/O.
+
+A service that is created again has a new address, and a proxy such as nginx resolves names only once.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from ...api.parts import labels_of
+from ...api.schema import Service
+from ...resources import history
+from ...resources.routes import HOST_LABEL
+from ..state import State
+
+
+def may_restart(state: State, service: Service) -> bool:
+    """Return whether a service is routed, and has no written files to lose."""
+    task_ids = (task["ID"] for task in state.list_tasks(service))
+    return HOST_LABEL in labels_of(service) and state.written.keys().isdisjoint(task_ids)
+
+
+def has_old_address(state: State, service: Service, backends: Iterable[str]) -> bool:
+    """Return whether one of these services comes back now, or an unfinished deployment has created it after a task."""
+    starts = [task["CreatedAt"] for task in state.running_tasks if task["ServiceID"] == service["ID"]]
+    attempts = history.list_since_success(state.history)
+
+    def is_recreated(short: str) -> bool:
+        if (backend := state.find_service(short)) is None:
+            return bool(attempts) or state.to_full_name(short) in state.departed
+        return bool(attempts) and backend["CreatedAt"] > max(attempts[0].created_at, min(starts))
+
+    return bool(starts) and may_restart(state, service) and any(map(is_recreated, backends))

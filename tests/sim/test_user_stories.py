@@ -237,3 +237,47 @@ def test_a_failed_release_does_not_return_to_a_version_that_is_known_to_fail():
     steps = Deploy(), Deploy(flaw=Flaw.DROP_AND_WORKER), killed, Repeat()
     *_, retry = check(Project(worker=True, migration=True, smoke_test=True), *steps)
     assert "the site answers as before" in retry.error and "forward" not in retry.text
+
+
+def test_an_old_version_without_a_past_excuses_no_broken_page():
+    steps = Deploy(hurries=True), Deploy(flaw=Flaw.DROP_AND_PAGE)
+    _, release = check(Project(migration=True, visitors=True, is_near=True), *steps)
+    assert release.code == 1
+
+
+def test_a_service_is_not_deployed_alone_to_wait_for_a_migration_that_has_failed():
+    _, alone = check(Project(migration=True), Deploy(flaw=Flaw.MIGRATION), Deploy(only="web"))
+    assert "Also name migrate" in alone.error
+
+
+def test_status_reports_a_site_that_nobody_has_seen_after_a_migration(monkeypatch):
+    def lose_answer(self, *seconds):
+        raise ClientError("no answer")
+
+    monkeypatch.setattr(SiteCheck, "await_recovery", lose_answer)
+    _, release = check(Project(migration=True), Deploy(), Deploy(flaw=Flaw.DROP_AND_CRASH))
+    assert "cannot confirm" in release.error
+
+
+def test_status_reports_a_site_whose_migration_has_outlasted_the_release():
+    failing = Deploy(flaw=Flaw.DROP, fault=Fault(Strike.ERROR, 86))
+    _, release = check(Project(database=True, migration=True, is_near=True), Deploy(), failing)
+    assert "shop_migrate still runs" in release.error
+
+
+def test_a_proxy_gets_new_tasks_when_a_deployment_brings_its_backend_back():
+    steps = Deploy(flaw=Flaw.WORKER), Deploy(flaw=Flaw.OLD_NAME), Deploy(), Repeat()
+    *_, repair, again = check(Project(proxy=True, worker=True), *steps)
+    assert "shop_front (restarts, to find a new address)" in repair.text and "shop_front" not in again.text
+
+
+def test_a_proxy_gets_new_tasks_when_an_unfinished_return_has_brought_its_backend_back():
+    failing = Deploy(flaw=Flaw.OLD_NAME, fault=Fault(Strike.NOT_FOUND, 10, writes=True))
+    _, release, rollback = check(Project(proxy=True, worker=True, smoke_test=True), Deploy(), failing, RollBack())
+    assert "has failed too" in release.error and "may not work" not in rollback.text
+
+
+def test_the_way_forward_keeps_what_the_failed_service_depends_on():
+    steps = Deploy(), Deploy(flaw=Flaw.DROP, fault=Fault(Strike.KILL, 1, writes=True))
+    *_, release = check(Project(proxy=True, migration=True), *steps, Deploy(flaw=Flaw.OLD_NAME, renames="web"))
+    assert "does not exist" not in release.error

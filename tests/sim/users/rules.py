@@ -15,14 +15,16 @@ Each exception says why the product is right there.
 import re
 from dataclasses import dataclass
 
+from swarm_client.deploy.rollout.lock import EXPIRY
+
 from .programs import SLOW_START
-from .project import STACK, Flaw
+from .project import PAGES, STACK, Flaw
 from .sight import Sight
 from .terminal import KILLED, Result
 
 LONGEST_OUTAGE = 60  # seconds for which a release that can be seen to fail may cost the visitors
 TIMED_OUT = re.compile("not ready after|not converged after")
-LACKS_MIGRATION = re.compile(f"job ({STACK}_)?migrate to complete: it failed|wait for migrate, which does not run")
+LACKS_MIGRATION = re.compile(f"job ({STACK}_)?migrate to complete: it failed|wait for migrate, wh")
 
 
 class Violation(AssertionError):
@@ -63,6 +65,9 @@ def has_stuck_migration(sight):
 
 
 def find_web(declared):
+    """Return the web that gets the requests."""
+    if "front" in declared:
+        return declared.get(declared["front"].command.removeprefix("proxy "))
     return next((code for code in declared.values() if code.program == "web"), None)
 
 
@@ -126,7 +131,8 @@ class StackRules:
         elif act.is_undisturbed:
             # Only some services of a broken stack may be refused, or fail because of the others.
             is_possible = is_whole or (act.before.declared == self._home and wanted.keys() <= self._home.keys())
-            is_possible = is_possible and (is_whole or "/" in act.before.pages)
+            good_pages = {"/"} if self._home in self._good.values() else set(PAGES)  # the last good release's count
+            is_possible = is_possible and (is_whole or good_pages <= act.before.pages)
             # The cluster starts no new version of a service while the migration that it needs has failed or is gone.
             is_possible = is_possible and (is_whole or not LACKS_MIGRATION.search(result.error))
             require(not (version.is_good and is_possible), 6, "a good release has failed")
@@ -157,6 +163,7 @@ class StackRules:
 
     def _judge_failure(self, act, wanted, version):
         after, home = act.after, self._home
+        proxy = {name: code for name, code in act.before.declared.items() if name == "front"}
         if home is None or act.new_entry is None:  # nothing to return to, or refused before any change
             return
         if home not in self._good.values():  # the history cannot restore a version that a release has gone forward to
@@ -169,10 +176,11 @@ class StackRules:
                 self._has_returned = self._was_calm and act.before.has_all_hosts and "/" in after.pages
                 # Without a health check, nothing tells a wrong port from a slow start.
                 if self._project.healthcheck and "/" in act.before.pages and can_serve(home, after.schema):
-                    longest = LONGEST_OUTAGE + count_start_seconds(after)
+                    waited = EXPIRY if "has been deploying" in act.result.text else 0  # for a dead client's lock
+                    longest = LONGEST_OUTAGE + count_start_seconds(after) + waited
                     require(act.outage <= longest, 7, "a broken release served for long", f"{act.outage:.0f} s")
         # A release whose own migration does not complete never starts, so there is nothing to go forward to.
-        elif can_serve(wanted, after.schema) and not version.flaws & {Flaw.MIGRATION, Flaw.LOCK}:
+        elif can_serve(proxy | wanted, after.schema) and not version.flaws & {Flaw.MIGRATION, Flaw.LOCK}:
             require("/" in after.pages, 3, "going back has taken down a site that the release could serve")
             require("forward again" in act.result.error, 3, "the error does not say that it went forward again")
 
@@ -216,7 +224,7 @@ class StackRules:
             self._has_warned = "warning: check that" in act.result.text
         elif entry is not None:
             self._has_failed = True
-            if self._home is not None and "forward again" in act.result.error and "/" in after.pages:
+            if self._home is not None and "went forward again" in act.result.error and "/" in after.pages:
                 self._home, self._pages = after.declared, after.pages
             elif self._home is not None and not can_serve(self._home, after.schema):
                 self._pages &= {"/"}

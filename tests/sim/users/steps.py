@@ -14,7 +14,7 @@ from swarm_agent.model.stack.variables import Variable
 from swarm_client.resources.stack_variables import encode_option
 
 from .project import STACK, VOLUME, Flaw, Version
-from .rules import has_stuck_migration, require
+from .rules import find_web, has_stuck_migration, require
 from .sight import Code, look
 from .user import SERVICE, TIMEOUT
 from .wire import Fault, Strike
@@ -116,7 +116,7 @@ class Deploy(Command):
         """
         declared = look(user.cluster).declared
         if Flaw.OLD_NAME in user.version.flaws and (earlier := declared.get(user.names["web"])):
-            return Flaw.PORT in earlier.version.flaws
+            return bool({Flaw.PORT, Flaw.CRASH} & earlier.version.flaws)
         proxy = user.cluster.view.by_name(Service, f"{STACK}_front")
         has_new_proxy = "front" in wanted and (wanted["front"] != declared.get("front") or is_being_checked(proxy))
         is_unclear = user.project.proxy and (has_new_proxy or not user.project.healthcheck)
@@ -344,7 +344,9 @@ class Drain(HostStep):
         for availability in ("drain", "active"):
             command = user.terminal.play("swarm_node", name=self.host, availability=availability)
             act = await user.act(command, may_end_migration=True)
-            require(act.result.code == 0 or not act.is_undisturbed, 6, "a host cannot be drained")
+            # A proxy without its backend does not start on another host, so its old task stays.
+            may_fail = not act.is_undisturbed or ("front" in act.before.declared and not find_web(act.before.declared))
+            require(act.result.code == 0 or may_fail, 6, "a host cannot be drained")
         user.rules.note_outage()
 
 

@@ -221,7 +221,7 @@ class StackRules:
         if entry is not None and entry.result == "succeeded":
             self._good[entry.number] = self._home = after.declared
             self._pages, self._has_failed = after.pages, False
-            self._has_warned = "warning: check that" in act.result.text
+            self._has_warned = bool(re.search("check that .* works: ", act.result.text))
         elif entry is not None:
             self._has_failed = True
             if self._home is not None and "went forward again" in act.result.error and "/" in after.pages:

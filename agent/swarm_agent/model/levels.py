@@ -28,6 +28,7 @@ lowers it. Whatever an older agent would drop or misread is used only from its l
 | 8 | 0.10 | published ports over IPv6; private files; host names and first starts that are noted with the data |
 | | | isolated previews; probes that fail with status 400 |
 | | | the aftermath of a failed release; answer checks during a disturbed site |
+| | | the reasons of waits as fields |
 """
 
 from __future__ import annotations

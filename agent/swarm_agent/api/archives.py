@@ -23,7 +23,7 @@ from swarm_agent.volumes.local_volumes import LocalVolumes
 
 from .context import LocalContext
 from .frames import stream_work
-from .message import Response, Stream, json_response
+from .message import Response, Stream, begin_stream, json_response
 
 
 def _volumes(context: LocalContext) -> LocalVolumes:
@@ -50,8 +50,7 @@ async def download(context: LocalContext) -> Stream:
     with refusing("invalid generation or max_pause: ", BadRequest):
         generation, pause = int(query.get("generation", "")), read_duration(query.get("max_pause", "30s")) / SECOND
     parts = archives.pack(_volumes(context), context.term, query.get("id", ""), generation, pause)
-    await anext(parts)  # an error up to here still has its status
-    return Stream(parts, "application/x-tar")
+    return await begin_stream(parts, "application/x-tar")
 
 
 async def merge(context: LocalContext) -> Response:

@@ -24,7 +24,7 @@ from swarm_agent.system.engine import lines
 
 from .context import LocalContext
 from .filters import Filters, has_labels, is_in, parse_filters
-from .message import Stream
+from .message import Stream, begin_stream
 
 PAUSE = 0.1  # seconds without an engine event after which its past events count as complete
 _MOMENT = re.compile(r"(\d{1,11})(?:\.(\d{1,9}))?")
@@ -66,9 +66,7 @@ def _line(event: Event) -> bytes:
 
 async def open_events(context: LocalContext) -> Stream:
     """The merged event stream. Raises ClusterError, also if the engine rejects the request."""
-    parts = _merged(context)
-    await anext(parts)
-    return Stream(parts)
+    return await begin_stream(_merged(context))
 
 
 async def _merged(context: LocalContext) -> AsyncGenerator[bytes, None]:

@@ -105,6 +105,12 @@ class Upgrade:
     sock: socket.socket
 
 
+async def begin_stream(parts: AsyncGenerator[bytes, None], content_type: str = JSON) -> Stream:
+    """Run `parts` up to its first item, which is dropped. An error up to there still gets its own status."""
+    await anext(parts)
+    return Stream(parts, content_type)
+
+
 def parse_query(text: str) -> dict[str, str]:
     """Parse a query string. The first value of a repeated parameter wins, as in Go's Get."""
     return {key: values[0] for key, values in parse_qs(text, keep_blank_values=True).items()} if text else {}

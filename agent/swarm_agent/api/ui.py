@@ -41,7 +41,7 @@ from swarm_agent.system.background import end, is_set_within
 from swarm_agent.system.engine import EngineHttp
 
 from .context import LocalContext
-from .message import Request, Response, Stream, json_response
+from .message import Request, Response, Stream, begin_stream, json_response
 
 log = logging.getLogger(__name__)
 
@@ -73,9 +73,7 @@ async def handle(context: LocalContext) -> Response | Stream:
             objects = view.all(Node), view.all(Task), view.all(Service)
             return json_response(await asyncio.to_thread(find_advice, *objects, time.time_ns()))
         case ["stream"]:
-            parts = _stream(manager, context.node)
-            await anext(parts)  # raises before the response starts if the feed is unavailable
-            return Stream(parts, EVENT_STREAM)
+            return await begin_stream(_stream(manager, context.node), EVENT_STREAM)
         case ["services", term]:
             return json_response(await _service(manager.store.view(), term, context.request))
         case ["nodes", term]:

@@ -13,7 +13,7 @@ from swarm_agent.access import images as rules
 from swarm_agent.access.calls import require_stack
 from swarm_agent.access.images import HostCopy, ImageVerdict
 from swarm_agent.api import calls, folder_base, image_pins, image_uploads, images
-from swarm_agent.api.message import Request, Response, Stream, json_response
+from swarm_agent.api.message import Request, Response, Stream, begin_stream, json_response
 from swarm_agent.images.references import ImageInfo, digest_in, find, image_reference, repository
 from swarm_agent.model.errors import BadRequest, Forbidden, NotFound, SilentEngine, concerning, message_of
 from swarm_agent.model.image.images import BuildNote
@@ -173,9 +173,7 @@ async def pull(context: KeyedContext) -> Stream:
         if is_new:
             await images.upkeep_of(context).note(BuildNote(stack=context.key.grant.stacks[0], pulled=[reference]))
 
-    parts = progress()
-    await anext(parts)  # an error up to here still has its status
-    return Stream(parts)
+    return await begin_stream(progress())
 
 
 async def _own_build(context: KeyedContext, name: str) -> ImageInfo:

@@ -15,7 +15,7 @@ from msgspec.structs import replace
 from swarm_agent.access.calls import administrators_only, require_stack
 from swarm_agent.api import log_search, logs
 from swarm_agent.api.engine_queries import agent_of, engine_of
-from swarm_agent.api.message import Response, Stream, Upgrade, json_response
+from swarm_agent.api.message import Response, Stream, Upgrade, begin_stream, json_response
 from swarm_agent.api.own_disks import make_room_for_exec
 from swarm_agent.api.remote import by_full_name, by_short_name
 from swarm_agent.manager.control.lookup import find
@@ -120,9 +120,7 @@ async def wait(context: KeyedContext) -> Stream:
             async for part in body.iter_any():
                 yield part
 
-    answer = parts()
-    await anext(answer)  # the client starts the container only when the engine waits
-    return Stream(answer)
+    return await begin_stream(parts())  # the client starts the container only when the engine waits
 
 
 # --- the container of a run -------------------------------------------------------------------------------------------

@@ -17,7 +17,7 @@ from http import HTTPStatus
 import msgspec
 
 from swarm_agent.model import limits
-from swarm_agent.model.errors import ClusterError
+from swarm_agent.model.errors import StatusError
 
 MAX_HEAD = limits.REQUEST_HEAD.most
 """Maximum bytes in a request head. `docker build` sends the credentials of all registries in one header."""
@@ -37,12 +37,8 @@ _HEADER = re.compile(rf"({_TOKEN}):([^\r\n\0]*)")
 _HEX = re.compile(rb"[0-9a-fA-F]{1,15}")
 
 
-class ProtocolError(ClusterError):
+class ProtocolError(StatusError):
     """The request is not acceptable HTTP. The client gets `status`, and the connection is closed."""
-
-    def __init__(self, status: int, message: str) -> None:
-        self.status = status
-        super().__init__(message)
 
 
 class RequestHead(msgspec.Struct, frozen=True):

@@ -58,6 +58,14 @@ class ClusterError(Exception):
         return body
 
 
+class StatusError(ClusterError):
+    """An error whose status is not that of its class."""
+
+    def __init__(self, status: int, message: str) -> None:
+        self.status = status
+        super().__init__(message)
+
+
 class concerning:
     """Name the field that the errors of a block or function are about. The innermost name counts.
 

@@ -20,7 +20,7 @@ import aiohttp
 import msgspec
 
 from swarm_agent.model import levels
-from swarm_agent.model.errors import BadRequest, ClusterError, NoLeader, Unavailable, message_of, reason_of
+from swarm_agent.model.errors import BadRequest, ClusterError, NoLeader, StatusError, Unavailable, message_of, reason_of
 from swarm_agent.model.host.management import CertificateAnswer, CertificateRequest, ReadmissionRequest, RenewalRequest
 from swarm_agent.model.report.host_use import HostUse
 from swarm_agent.pki import authority, tls
@@ -42,12 +42,8 @@ WEBSOCKET_ERRORS = (aiohttp.ClientError, OSError, TimeoutError)
 _SILENCE = (errno.EHOSTUNREACH, errno.ETIMEDOUT)
 
 
-class RemoteError(ClusterError):
+class RemoteError(StatusError):
     """An error response from a manager, with its message and status."""
-
-    def __init__(self, status: int, message: str) -> None:
-        self.status = status
-        super().__init__(message)
 
 
 class Unreachable(Unavailable):

@@ -18,7 +18,7 @@ import aiohttp
 import msgspec
 from aiohttp.client_proto import ResponseHandler
 
-from swarm_agent.model.errors import ClusterError, message_of, reason_of
+from swarm_agent.model.errors import ClusterError, StatusError, message_of, reason_of
 
 T = TypeVar("T")
 
@@ -35,12 +35,8 @@ class EngineError(ClusterError):
     """A call failed: `EngineRefusal` or `EngineGone`."""
 
 
-class EngineRefusal(EngineError):
+class EngineRefusal(EngineError, StatusError):
     """The engine answered with an error. `str()` is its message, which Swarm shows to users unchanged."""
-
-    def __init__(self, status: int, message: str) -> None:
-        self.status = status
-        super().__init__(message)
 
 
 class EngineGone(EngineError):

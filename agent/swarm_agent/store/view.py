@@ -119,6 +119,11 @@ class Reader:
         """The cluster object; None until the first manager has stored it."""
         return next(iter(self.all(Cluster)), None)
 
+    def cluster_labels(self) -> dict[str, str]:
+        """The cluster's labels, which hold its settings; none until it is stored."""
+        cluster = self.cluster()
+        return cluster.spec.labels if cluster is not None else {}
+
     def find(self, kind: type[T], **where: str) -> list[T]:
         """Objects found under a key of an index (see model/kinds.py), e.g. `view.find(Task, service_id=s)`."""
         ((name, key),) = where.items()

@@ -38,8 +38,7 @@ def _tasks(spec: ServiceSpec, nodes: int) -> int:
 
 
 def _check(view: Reader, limit: limits.Limit, amount: int) -> None:
-    cluster = view.cluster()
-    most = limit.under(cluster.spec.labels if cluster is not None else {})
+    most = limit.under(view.cluster_labels())
     if amount > most:
         name = limit.label.removeprefix(limits.LABEL_PREFIX)
         raise InvalidArgument(

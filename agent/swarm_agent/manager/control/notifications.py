@@ -25,11 +25,6 @@ def _ours(labels: Mapping[str, str]) -> dict[str, str]:
     return {name: text for name, text in labels.items() if name.startswith(PREFIX)}
 
 
-def _stored(view: Reader) -> dict[str, str]:
-    cluster = view.cluster()
-    return _ours(cluster.spec.labels) if cluster is not None else {}
-
-
 def _read(view: Reader, labels: Mapping[str, str]) -> tuple[NotifySettings, list[ReceiverAddress]]:
     settings = read_settings(labels)
     if not settings.secret:
@@ -42,7 +37,7 @@ def _read(view: Reader, labels: Mapping[str, str]) -> tuple[NotifySettings, list
 
 def configured(view: Reader) -> tuple[NotifySettings, list[ReceiverAddress]]:
     """Raises ValueError for labels that `swarm init` or an older leader stored unchecked."""
-    labels = _stored(view)
+    labels = _ours(view.cluster_labels())
     if labels and levels.current(view) < V0_6:
         raise ValueError(f"they need feature level {V0_6}; upgrade all hosts")
     return _read(view, labels)
@@ -50,7 +45,7 @@ def configured(view: Reader) -> tuple[NotifySettings, list[ReceiverAddress]]:
 
 def check_settings(view: Reader, labels: Mapping[str, str]) -> list[ReceiverAddress]:
     """Check the cluster's new labels. Returns the addresses if the settings change. Raises ClusterError."""
-    if _ours(labels) in ({}, _stored(view)):
+    if _ours(labels) in ({}, _ours(view.cluster_labels())):
         return []
     levels.require(view, V0_6, "a notification")
     with refusing():
@@ -59,5 +54,5 @@ def check_settings(view: Reader, labels: Mapping[str, str]) -> list[ReceiverAddr
 
 def check_unused(view: Reader, secret: Secret) -> None:
     """Raise InvalidArgument if the secret has the addresses."""
-    if _stored(view).get(SECRET, "").lower() == secret.spec.name.lower():
+    if view.cluster_labels().get(SECRET, "").lower() == secret.spec.name.lower():
         raise InvalidArgument(f"secret '{secret.spec.name}' is in use by the cluster (label {SECRET})")

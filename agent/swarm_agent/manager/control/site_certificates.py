@@ -22,9 +22,8 @@ from .route_labels import changes, find_named, secret_text
 
 def settings_of(view: Reader) -> tuple[RouterSettings, str]:
     """The cluster's settings and "", or the defaults and what is wrong with the stored labels."""
-    cluster = view.cluster()
     try:
-        return router_settings.settings(cluster.spec.labels if cluster is not None else {}), ""
+        return router_settings.settings(view.cluster_labels()), ""
     except ValueError as error:
         return RouterSettings(), f"the cluster's router settings are invalid: {error}"
 

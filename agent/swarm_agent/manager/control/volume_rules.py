@@ -38,8 +38,7 @@ from . import levels
 
 def with_default(view: Reader, spec: ServiceSpec, old: ServiceSpec | None = None) -> ServiceSpec:
     """The spec with the cluster's default label. An update keeps it, because the client's file does not have it."""
-    cluster = view.cluster()
-    if LABEL in spec.labels or cluster is None or cluster.spec.labels.get(LABEL) != MANAGED:
+    if LABEL in spec.labels or view.cluster_labels().get(LABEL) != MANAGED:
         return spec
     if old is None:
         applies = suits_default(spec) and levels.current(view) >= V0_5

@@ -347,9 +347,8 @@ class VolumePlan:
         return replace(moved, last_move=replace(move, ended_at=tx.now), old_copies=[*volume.old_copies, old])
 
     def _keep_old(self) -> int:
-        cluster = self._tx.cluster()
         try:
-            return read_duration(cluster.spec.labels[KEEP_OLD]) if cluster is not None else KEEP_OLD_DEFAULT
+            return read_duration(self._tx.cluster_labels()[KEEP_OLD])
         except (KeyError, ValueError):
             return KEEP_OLD_DEFAULT
 

@@ -18,7 +18,7 @@ from pathlib import Path
 
 import msgspec
 
-from swarm_agent.model.errors import BadRequest, NotFound, Unavailable
+from swarm_agent.model.errors import BadRequest, NotFound, Unavailable, refusing
 from swarm_agent.model.objects import Task
 from swarm_agent.model.volume.merged_folders import Listing
 from swarm_agent.model.volume.project_folders import content_mounts
@@ -44,7 +44,7 @@ def _reading() -> Iterator[None]:
         raise Unavailable(f"cannot read the folder: {error}") from None
 
 
-async def _find_folder(context: LocalContext) -> Path:
+async def find_folder(context: LocalContext) -> Path:
     found = await EngineVolumes(context.engine).find(context.term) if NAME.fullmatch(context.term) else None
     if found is None or found.is_external:
         raise NotFound(f"this host has no plain volume {context.term}")
@@ -52,7 +52,7 @@ async def _find_folder(context: LocalContext) -> Path:
 
 
 async def _volume(context: LocalContext) -> MergedVolume:
-    return await asyncio.to_thread(MergedVolume, await _find_folder(context))
+    return await asyncio.to_thread(MergedVolume, await find_folder(context))
 
 
 def _task(context: LocalContext) -> tuple[Task, ContentCopies]:
@@ -70,16 +70,14 @@ async def read_listing(context: LocalContext) -> Listing:
         body += piece
         if len(body) > LARGEST_LISTING:
             raise BadRequest(f"the list of files is larger than {LARGEST_LISTING} bytes")
-    try:
+    with refusing("invalid list of files: ", BadRequest):
         return msgspec.json.decode(body, type=Listing)
-    except (msgspec.DecodeError, UnicodeDecodeError) as error:
-        raise BadRequest(f"invalid list of files: {error}") from None
 
 
 async def inspect(context: LocalContext) -> Response:
     with _reading():
         if context.request.flag("postgres"):
-            return json_response({"Postgres": await asyncio.to_thread(find_data_folders, await _find_folder(context))})
+            return json_response({"Postgres": await asyncio.to_thread(find_data_folders, await find_folder(context))})
         volume = await _volume(context)
         return json_response(await asyncio.to_thread(volume.state, with_written=context.request.flag("written")))
 

@@ -22,7 +22,7 @@ from pathlib import Path
 from urllib.parse import unquote_to_bytes
 
 from swarm_agent.backups import archives, room
-from swarm_agent.model.errors import BadRequest, NotFound, Unavailable
+from swarm_agent.model.errors import BadRequest, Unavailable
 from swarm_agent.model.volume.merged_folders import Listing
 from swarm_agent.model.volume.volume_labels import NAME
 from swarm_agent.system.engine import EngineError
@@ -36,7 +36,7 @@ from swarm_agent.worker.merging import content_of
 from swarm_agent.worker.trees import Tree
 
 from .context import LocalContext
-from .folders import read_listing
+from .folders import find_folder, read_listing
 from .message import Response, json_response
 
 _LARGEST_ARCHIVE = 5 << 20  # bytes; more than any folder that travels as configs
@@ -104,12 +104,10 @@ async def return_files(context: LocalContext) -> Response:
     """Return all new files or none, because a database's new files do not fit its old ones."""
     project_files = await read_listing(context)
     async with _open_source(context, writable=True) as original:
-        volume = await EngineVolumes(context.engine).find(context.term)
-        if volume is None or volume.is_external:
-            raise NotFound(f"this host has no plain volume {context.term}")
-        added, changed = await asyncio.to_thread(compare_trees, original, Path(volume.mountpoint), project_files)
+        folder = await find_folder(context)
+        added, changed = await asyncio.to_thread(compare_trees, original, folder, project_files)
         if added and not changed:
-            await archives.add_entries(map(unquote_to_bytes, added), Path(volume.mountpoint), original)
+            await archives.add_entries(map(unquote_to_bytes, added), folder, original)
     return json_response({"Added": len(added), "Changed": len(changed)})
 
 

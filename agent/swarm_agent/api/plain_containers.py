@@ -18,7 +18,7 @@ from swarm_agent.dataplane import given_dns
 from swarm_agent.dataplane.attachments import Attachments, ReservedEndpoint
 from swarm_agent.manager.control import labels
 from swarm_agent.model.base import read_json
-from swarm_agent.model.errors import BadRequest, ClusterError, Conflict
+from swarm_agent.model.errors import BadRequest, ClusterError, Conflict, refusing
 from swarm_agent.model.network.addresses import is_ipv4
 from swarm_agent.rpc.management_client import RemoteError
 from swarm_agent.worker.container_config import TASK_ID_LABEL
@@ -237,10 +237,8 @@ class _Create(msgspec.Struct):
 def _decode(body: bytes, shape: type[_Connect | _Create]) -> dict[str, Any]:
     """Decode the whole body. Raises BadRequest if it does not match `shape`."""
     value: dict[str, Any] = read_json(body or b"{}")
-    try:
+    with refusing("invalid JSON: ", BadRequest):
         msgspec.convert(value, shape)
-    except msgspec.ValidationError as error:
-        raise BadRequest(f"invalid JSON: {error}") from None
     return value
 
 

@@ -22,11 +22,11 @@ from swarm_agent.system.reserve import RESERVE
 from swarm_agent.volumes import programs
 from swarm_agent.volumes.engine_volumes import EngineVolume, EngineVolumes
 from swarm_agent.volumes.errors import VolumeError
+from swarm_agent.volumes.foreign.containers import SERVICE_NAME
 from swarm_agent.volumes.store import VolumeStore
 
 ENGINE_SECONDS = 300.0
 ENGINE_USAGE = "/system/df?type=image&type=container&type=build-cache"  # engines before 23 also walk the volumes
-SERVICE_LABEL = "com.docker.swarm.service.name"
 WORK_FOLDERS = {
     "moves": (UsageKind.VOLUMES, "incoming moves"),
     "scratch": (UsageKind.VOLUMES, "imports and exports under way"),
@@ -92,7 +92,7 @@ def _list_engine_usage(usage: Json, data_root: Path, layers: Path) -> Iterator[t
     stacks_of_image = defaultdict(set)
     for container in usage.get("Containers") or ():
         labels, folder = container.get("Labels") or {}, data_root / "containers" / container["Id"]
-        stack, name = stack_in(labels), labels.get(SERVICE_LABEL) or (container.get("Names") or [""])[0].lstrip("/")
+        stack, name = stack_in(labels), labels.get(SERVICE_NAME) or (container.get("Names") or [""])[0].lstrip("/")
         stacks_of_image[container.get("ImageID")].add(stack)
         yield DiskConsumer(layers, UsageKind.CONTAINERS, stack, name), container.get("SizeRw") or 0
         yield DiskConsumer(folder, UsageKind.LOGS, stack, name), _measure_unkept_logs(folder)

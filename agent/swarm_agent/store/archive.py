@@ -22,6 +22,8 @@ from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from cryptography.hazmat.primitives.kdf.scrypt import Scrypt
 
+from swarm_agent.model.errors import refusing
+
 MAGIC = b"SWARM-SNAPSHOT-1\n"
 MAX_HEAD = 64 * 1024
 MAX_RECORD = 256 * 1024 * 1024
@@ -119,7 +121,5 @@ def _sized(file: BinaryIO, limit: int) -> bytes:
 def _cipher(kdf: Kdf, secret: bytes) -> AESGCM:
     if kdf.n * kdf.r > MAX_COST or kdf.r > 32 or kdf.p > 16:
         raise ArchiveError("the snapshot's key derivation cost is too high")
-    try:
+    with refusing("the snapshot's header has invalid key derivation parameters: ", ArchiveError):
         return AESGCM(Scrypt(salt=kdf.salt, length=32, n=kdf.n, r=kdf.r, p=kdf.p).derive(secret))
-    except ValueError as error:
-        raise ArchiveError(f"the snapshot's header has invalid key derivation parameters: {error}") from None

@@ -10,6 +10,7 @@ from collections.abc import Collection, Sequence
 
 from swarm_agent.model.objects import StartRecord
 from swarm_agent.model.service.extensions import START_WITHIN
+from swarm_agent.system.resolvers import ENGINE_RESOLVER
 
 from .sockets import Socket, listening
 
@@ -17,7 +18,6 @@ PATIENCE = 10.0  # seconds for which a task may listen only on a suspect address
 SLOWER = 2  # a start may always take this many times as long as the last
 FIRST_EPHEMERAL = 32768
 """The kernel chooses ports from here on, so they differ in each start."""
-ENGINE_RESOLVER = "127.0.0.11"
 
 
 class ListenerWatch:

@@ -16,6 +16,7 @@ from msgspec.structs import replace
 
 from swarm_agent.manager.control.routes import claimants
 from swarm_agent.manager.control.site_certificates import dns_options, settings_of
+from swarm_agent.model.errors import refusing
 from swarm_agent.model.routing.certificates import Certificate, DnsProof
 from swarm_agent.model.routing.router_settings import DNS_WAIT, RouterSettings
 from swarm_agent.model.service.extensions import read_duration
@@ -91,10 +92,8 @@ class DnsProofs:
             await self._store.update(partial(_note, proof=proof, exists=False))
 
     async def _change(self, step: str, proof: DnsProof, settings: RouterSettings) -> None:
-        try:
+        with refusing(kind=Refusal):
             options = dns_options(self._store.view(), settings)
-        except ValueError as error:
-            raise Refusal(str(error)) from None
         failure = f"DNS provider {settings.dns_provider} cannot {step} {proof.record} in zone {proof.zone}"
         record = {"zone": proof.zone, "record": proof.record, "text": proof.text}
         await _run(step, failure, provider=settings.dns_provider, options=options, **record)

@@ -11,6 +11,7 @@ from swarm_agent.manager.orchestrator.tasks import new_task
 from swarm_agent.model.backup import backup_labels
 from swarm_agent.model.backup.backups import BackupPlan, BackupState
 from swarm_agent.model.base import encode_stored
+from swarm_agent.model.image.image_copies import ImageRecord, key_of
 from swarm_agent.model.kinds import KINDS
 from swarm_agent.model.objects import Config, Fault, Network, NetworkAttachment, Node, Secret, Service, Task
 from swarm_agent.model.routing import routes
@@ -128,3 +129,12 @@ def test_a_key_sees_what_it_may_borrow_but_not_who_else_uses_it(world):
 def test_a_relabelled_service_shows_nothing_of_its_former_stack(world):
     declare(world.tx, spec(f"blog_{MARK}"))
     assert f"A={MARK}" not in everything(world, "deploy")
+
+
+def test_a_key_sees_only_the_records_of_its_stacks_images(world):
+    tx = world.tx
+    declare(tx, spec("shop_worker", Image="worker:1"))
+    for reference in ("worker:1", "private:1"):
+        tx.create(ImageRecord(id=key_of(reference), reference=reference))
+    seen = KeyReader(Grant("deploy", ["shop"], []), tx).all(ImageRecord)
+    assert [record.reference for record in seen] == ["worker:1"]

@@ -2,9 +2,11 @@
 
 import pytest
 
-from swarm_agent.model.host.management import CertificateRequest
+from swarm_agent.model.backup.offsite import OffsiteRequest
+from swarm_agent.model.host.management import CertificateRequest, ReadmissionRequest
 from swarm_agent.model.objects import Cluster, JoinTokens, Node, Secret, Service, Task
 from swarm_agent.model.requests import InitRequest, JoinRequest, RestoreRequest, UnlockRequest
+from swarm_agent.model.routing.certificates import AcmeOrder, Certificate, Issuers
 from swarm_agent.model.session import Assignments, Welcome
 from swarm_agent.model.specs import CAConfig, SecretSpec, SwarmSpec
 
@@ -26,6 +28,9 @@ HIDDEN = "very-hidden-word"
         UnlockRequest(unlock_key=HIDDEN),
         RestoreRequest(path="/x", secret=HIDDEN),
         CertificateRequest(token=HIDDEN, csr="x"),
+        ReadmissionRequest(token=HIDDEN, csr="x", certificate="x", proof=b"x"),
+        OffsiteRequest(keys=HIDDEN, password=HIDDEN),
+        Issuers(ca_key=HIDDEN, account_key=HIDDEN),
         Welcome(
             node=Node(id="n1"),
             cluster_id="c1",
@@ -43,6 +48,11 @@ HIDDEN = "very-hidden-word"
 def test_sensitive_fields_are_hidden(found):
     shown = f"{found!r} {found} {[found]} {ValueError(found)!r}"
     assert HIDDEN not in shown and type(found).__name__ in shown and "…" in shown
+
+
+def test_the_keys_of_a_site_are_hidden():
+    order = AcmeOrder(directory="https://ca.example", private_key=HIDDEN)
+    assert HIDDEN not in repr([order, Certificate(id="shop.example", private_key=HIDDEN, order=order)])
 
 
 def test_other_fields_are_shown():

@@ -15,8 +15,9 @@ from swarm_cli.table import TextTable
 from swarm_cli.verbs import Commands, add_group, add_json, add_verb
 from swarm_client.api.client import Client
 from swarm_client.api.errors import ClientError, convert_error
+from swarm_client.api.schema import ManagerLogin
 from swarm_client.operations import access
-from swarm_client.operations.access import KeyChange, Login
+from swarm_client.operations.access import KeyChange
 from swarm_client.rules.typed_times import parse_expiry
 
 from .console import console_for
@@ -180,26 +181,22 @@ def _show_logins(
     logins, reached = access.check_logins(client), find_addresses()
     verdicts, urls, known_hosts = [], [], []
     for login in logins:
-        verdicts += _verdict(login, is_reached=login.node in reached)
-        host, port = reached.get(login.node) or (login.address, login.port)
-        if keys := login.host_keys:  # without them, ssh would refuse the manager
+        verdicts += _verdict(login, is_reached=login["Node"] in reached)
+        host, port = reached.get(login["Node"]) or (login.get("Address", ""), login.get("Port", SSH_PORT))
+        if keys := login.get("HostKeys"):  # without them, ssh would refuse the manager
             urls.append(_url(host, port))
             known_hosts += [f"{host if port == SSH_PORT else f'[{host}]:{port}'} {key}" for key in keys]
     hosts, known = ",".join(urls), "\n".join(known_hosts)
     if as_json:
-        console.print_json(
-            data={
-                **({"Host": hosts, "KnownHosts": known} if urls else {}),
-                "Managers": [login.json for login in logins],
-            }
-        )
+        variables = {"Host": hosts, "KnownHosts": known} if urls else {}
+        console.print_json(data={**variables, "Managers": logins})
     else:
         prose.print("\n".join(verdicts))
-    if all(login.problems for login in logins):
+    if all(login.get("Problems") for login in logins):
         raise ClientError(
             "no manager lets access keys log in", remedy="fix the problems listed above, and run `swarm access hosts`"
         )
-    if all(login.problems or not login.host_keys for login in logins):
+    if all(login.get("Problems") or not login.get("HostKeys") for login in logins):
         raise ClientError(
             "the access keys are saved, but no manager that accepts them returned its ssh host key",
             remedy="run `swarm access hosts` to try again",
@@ -210,15 +207,15 @@ def _show_logins(
         console.print(f"SWARM_HOST='{hosts}'\nSWARM_KNOWN_HOSTS='{known}'")
 
 
-def _verdict(login: Login, *, is_reached: bool) -> list[str]:
-    lines = login.findings
-    if not login.host_keys:
+def _verdict(login: ManagerLogin, *, is_reached: bool) -> list[str]:
+    lines = access.list_findings(login)
+    if not login.get("HostKeys"):
         lines.append("its ssh host keys are unknown, so the variables omit this manager")
     elif not lines:
         lines.append("it has the keys, and sshd's settings allow them")
-    if login.host_keys and not is_reached:
-        lines.append(f"the variables use its address in the cluster, {login.address}, which may be private")
-    return [f"{login.hostname}: {line}" for line in lines]
+    if login.get("HostKeys") and not is_reached:
+        lines.append(f"the variables use its address in the cluster, {login.get('Address', '')}, which may be private")
+    return [f"{login['Hostname']}: {line}" for line in lines]
 
 
 def _url(address: str, port: int) -> str:

@@ -23,6 +23,7 @@ from swarm_cli.verbs import Commands, add_json, add_verb
 from swarm_client.api.client import Client
 from swarm_client.api.errors import ClientError, convert_error
 from swarm_client.api.objects import inspect_cluster
+from swarm_client.api.schema import OffsiteStatus
 from swarm_client.operations import offsite
 from swarm_client.rules.remedies import DISASTERS_PAGE
 from swarm_client.rules.words import format_stamp
@@ -78,9 +79,9 @@ def set_repository(
         read_address(repository)
     keys = _text_of(keys_file)
     before = offsite.read_status(client)
-    if before.repository not in ("", repository):
-        ask_on_terminal(f"Stop copying to {before.repository}, and delete its keys from the cluster?", yes)
-    if not before.password_secret:
+    if before["Repository"] not in ("", repository):
+        ask_on_terminal(f"Stop copying to {before['Repository']}, and delete its keys from the cluster?", yes)
+    if not before["PasswordSecret"]:
         password_file = password_file or Path.home() / f"swarm-state-{inspect_cluster(client)['ID'][:12]}.key"
         if not password_file.exists():
             _write_password(password_file)
@@ -89,8 +90,8 @@ def set_repository(
     change = offsite.set_repository(client, repository, keys, password)
     found = offsite.read_status(client)
     _print_what_to_keep(console, found, password_file)
-    console.print(change.rights.verdict)
-    if not change.changed and not found.paused:
+    console.print(offsite.describe_rights(change["Rights"]))
+    if not change["Changed"] and not found["Paused"]:
         offsite.start_sync(client)
     _finish(client, console)
 
@@ -125,16 +126,16 @@ def _write_password(path: Path) -> None:
         os.fsync(file.fileno())
 
 
-def _print_what_to_keep(console: Console, found: offsite.Status, password_file: Path | None) -> None:
-    password = f"in {password_file}" if password_file else f"the content of secret {found.password_secret}"
+def _print_what_to_keep(console: Console, found: OffsiteStatus, password_file: Path | None) -> None:
+    password = f"in {password_file}" if password_file else f"the content of secret {found['PasswordSecret']}"
     console.print("Keep these three outside the cluster, as in a password manager. They bring everything back:")
-    console.print(f"  the address   {found.repository}")
+    console.print(f"  the address   {found['Repository']}")
     console.print("  the keys      those that you gave to this command")
     console.print(f"  the password  {password}")
     if password_file is None:
         console.print("The cluster never shows that password. To test your copy of it, add --password-file FILE.")
     console.print(f"If all hosts are lost ({DISASTERS_PAGE}):")
-    restore = f"swarm restore {found.repository} SERVER... --keys-file FILE --password-file FILE"
+    restore = f"swarm restore {found['Repository']} SERVER... --keys-file FILE --password-file FILE"
     console.print(f"  {restore}")
 
 
@@ -144,8 +145,8 @@ def status(client: Client, console: Console, as_json: bool) -> None:
     The command fails if the off-site copy is turned off, is late or has failed."""
     found = offsite.read_status(client)
     if as_json:
-        console.print(json.dumps(found.json, indent=2))
-    elif not found.repository:
+        console.print(json.dumps(found, indent=2))
+    elif not found["Repository"]:
         raise ClientError("the cluster has no off-site copy", remedy="turn it on with swarm offsite set")
     else:
         _show(console, found)
@@ -160,7 +161,7 @@ def sync(client: Client, console: Console, init: bool) -> None:
 
 def resume(client: Client, console: Console, yes: bool) -> None:
     """Let this restored cluster write to the off-site repository. The original cluster must no longer run."""
-    if repository := offsite.read_status(client).repository:
+    if repository := offsite.read_status(client)["Repository"]:
         ask_on_terminal(
             f"This cluster will write and expire backups in {repository}. Is the original cluster gone?", yes
         )
@@ -170,7 +171,7 @@ def resume(client: Client, console: Console, yes: bool) -> None:
 
 def off(client: Client, console: Console, yes: bool) -> None:
     """Turn the off-site copy off, and delete the stored keys. Existing backups remain, and state backups stay on."""
-    if repository := offsite.read_status(client).repository:
+    if repository := offsite.read_status(client)["Repository"]:
         ask_on_terminal(f"Stop copying to {repository}, and delete its keys from the cluster?", yes)
         offsite.disable_copy(client)
     console.print(f"The off-site copy is off.{f' {repository} keeps its backups.' if repository else ''}")
@@ -179,34 +180,34 @@ def off(client: Client, console: Console, yes: bool) -> None:
 def _finish(client: Client, console: Console) -> None:
     found = offsite.await_results(client, tell=console.print)
     _show(console, found)
-    if not found.paused:
+    if not found["Paused"]:
         console.print("The off-site copy is up to date.")
 
 
-def _show(console: Console, found: offsite.Status) -> None:
+def _show(console: Console, found: OffsiteStatus) -> None:
     """Raises ClientError if a copy has a problem."""
-    console.print(f"Off-site copy in {found.repository}")
-    table = TextTable("NAME", "STATE", "NEWEST KNOWN BACKUP" if found.paused else "NEWEST BACKUP THERE")
-    for copy in found.copies:
-        last = copy.last
-        if copy.state != "uncovered":
-            made = copy.last_time or (last.time if last else "")
+    console.print(f"Off-site copy in {found['Repository']}")
+    table = TextTable("NAME", "STATE", "NEWEST KNOWN BACKUP" if found["Paused"] else "NEWEST BACKUP THERE")
+    for copy in found["Copies"]:
+        if copy["State"] != "uncovered":
+            restorable = copy.get("Last", {}).get("Time", "")
+            made = copy.get("LastTime") or restorable
             newest = f"{format_stamp(made)} ({age(made)} old)" if made else "none"
-            if last and last.time != made:
-                newest += f"; a restore uses the backup of {format_stamp(last.time)}"
-            table.add_row(copy.title, copy.state, newest)
+            if restorable not in ("", made):
+                newest += f"; a restore uses the backup of {format_stamp(restorable)}"
+            table.add_row(offsite.name_copy(copy), copy["State"], newest)
     console.print(table)
-    if found.append_only:
+    if found.get("AppendOnly"):
         console.print(offsite.APPEND_ONLY)
-    for copy in found.copies:
-        if copy.state == "uncovered":
-            console.print(f"Not covered: {copy.title}: {copy.reason}.")
-        elif copy.state == "waiting":
-            advice = f"make one with: swarm volume backup {copy.volume}"
-            console.print(f"Not covered yet: {copy.title} has no backup; {advice}")
-    if found.paused:
+    for copy in found["Copies"]:
+        if copy["State"] == "uncovered":
+            console.print(f"Not covered: {offsite.name_copy(copy)}: {copy.get('Reason', '')}.")
+        elif copy["State"] == "waiting":
+            advice = f"make one with: swarm volume backup {copy['Volume']}"
+            console.print(f"Not covered yet: {offsite.name_copy(copy)} has no backup; {advice}")
+    if found["Paused"]:
         console.print("The repository may have later backups than the restored state knows.")
         console.print("The copy is paused after a restore. If the former cluster is permanently gone, run:")
         console.print("  swarm offsite resume")
-    if problems := [f"{it.title}: {it.problem}" for it in found.failing]:
+    if problems := [f"{offsite.name_copy(it)}: {it['Problem']}" for it in offsite.list_failing(found)]:
         raise ClientError("\n".join(["the off-site copy is not up to date", *problems]))

@@ -52,7 +52,7 @@ def _prove(client: Client, console: Console, name: str, node: str) -> ProofOutco
     started = volume_proof.start_proof(jobs, name, node)
     backup = replace(started.snapshot, dump=False) if started.snapshot and name == STATE else started.snapshot
     console.print(f"{name}: proving {backup} on {started.hostname}")
-    return msgspec.convert(volume_proof.await_proof(jobs, name, started.job).json, ProofOutcome)
+    return msgspec.convert(volume_proof.await_proof(jobs, name, started.job), ProofOutcome)
 
 
 def _last(client: Client, console: Console, name: str) -> ProofOutcome:

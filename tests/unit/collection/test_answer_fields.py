@@ -10,28 +10,22 @@ import msgspec
 import pytest
 
 import swarm_client
-from swarm_agent.model.backup import backup_api, backups, offsite, proofs, reads
+from swarm_agent.model.backup import backup_api, backups, reads
 from swarm_agent.model.host import survey
-from swarm_agent.model.stack import access, deployments, variables
-from swarm_client.operations import access as access_keys
-from swarm_client.operations import backup_reads, volume_proof, volume_recovery
-from swarm_client.operations import offsite as offsite_copies
+from swarm_agent.model.stack import deployments, variables
+from swarm_client.operations import backup_reads, volume_recovery
 from swarm_client.resources import backup_jobs, backup_lists, origins, variable_history
 from swarm_client.resources.inputs import Inputs
 from swarm_client.resources.survey import HostSurvey
 
 STRUCTS = {
-    access_keys.Login: access.ManagerLogin,
     backup_jobs.Outcome: backups.JobOutcome,
     backup_jobs.RestorePlan: backup_api.Started,
     backup_jobs.Started: backup_api.Started,
     backup_lists.BackupList: backup_api.Backups,
     backup_reads.Placement: reads.PlacedFiles,
     HostSurvey: survey.HostSurvey,
-    offsite_copies.Change: offsite.OffsiteChange,
-    offsite_copies.Status: offsite.OffsiteStatus,
     variable_history.Record: variables.VariableRecord,
-    volume_proof.Proof: proofs.ProofOutcome,
     volume_recovery.LostVolume: backup_api.Recovery,
 }
 WITHOUT_STRUCT = {"KeyChange"}  # the agent answers with a plain dict

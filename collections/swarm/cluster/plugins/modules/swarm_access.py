@@ -182,11 +182,11 @@ def declare(module: SwarmModule, client: Client, result: dict[str, Any]) -> None
     )
     report_change(module, change, result)
     logins = access.check_logins(client)
-    result["managers"] = [login.json for login in logins]
+    result["managers"] = logins
     for login in logins:
-        for finding in login.findings:
-            module.warn(f"{login.hostname}: {finding}")
-    if all(login.problems for login in logins):
+        for finding in access.list_findings(login):
+            module.warn(f"{login['Hostname']}: {finding}")
+    if all(login.get("Problems") for login in logins):
         raise ClientError("no manager lets access keys log in; see the warnings")
 
 

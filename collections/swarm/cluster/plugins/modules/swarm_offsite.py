@@ -102,12 +102,13 @@ paused:
 
 from ..module_utils.swarm_client.api.client import CONNECTION_SPEC, Client
 from ..module_utils.swarm_client.api.errors import ClientError, Kind
+from ..module_utils.swarm_client.api.schema import OffsiteStatus
 from ..module_utils.swarm_client.operations import offsite
 from ..module_utils.swarm_client.rules.remedies import advise_verb
 from ..module_utils.swarm_module import SwarmModule
 
 
-def declare(module: SwarmModule, client: Client, result: dict[str, object]) -> offsite.Status:
+def declare(module: SwarmModule, client: Client, result: dict[str, object]) -> OffsiteStatus:
     """Return the status afterwards. `result` says whether something has changed, also after a failure."""
     params, check, is_wanted = module.params, module.check_mode, module.params["state"] == "present"
     try:
@@ -120,26 +121,26 @@ def declare(module: SwarmModule, client: Client, result: dict[str, object]) -> o
         result["changed"] = is_wanted
         if is_wanted:
             result.update(protection="untested", protection_reason=error.reason)
-        return offsite.Status()
+        return offsite.OFF
     if not is_wanted:
-        result["changed"] = bool(status.repository)
-        if status.repository and not check:
+        result["changed"] = bool(status["Repository"])
+        if status["Repository"] and not check:
             offsite.disable_copy(client)
-        return offsite.Status()
+        return offsite.OFF
     password = params["password"] or ""
     change = offsite.set_repository(client, params["repository"], params["keys"], password, dry_run=check)
-    rights = change.rights
-    result.update(changed=change.changed, protection=rights.protection, protection_reason=rights.summary)
-    if rights.protection == "unusable" or (change.changed and not check and rights.protection != "protected"):
-        module.warn(rights.verdict)
-    if params["resume"] and (status.paused or status.failing):
+    rights = change["Rights"]
+    result.update(changed=change["Changed"], protection=rights["Protection"], protection_reason=rights["Summary"])
+    if rights["Protection"] == "unusable" or (change["Changed"] and not check and rights["Protection"] != "protected"):
+        module.warn(offsite.describe_rights(rights))
+    if params["resume"] and (status["Paused"] or offsite.list_failing(status)):
         result["changed"] = True
         if not check:
             offsite.start_sync(client, resume=True)
     if check or not (result["changed"] or params["resume"]):
         return status
     status = offsite.await_results(client, params["wait_timeout"])
-    if problems := [f"{copy.volume}: {copy.problem}" for copy in status.failing]:
+    if problems := [f"{copy['Volume']}: {copy['Problem']}" for copy in offsite.list_failing(status)]:
         raise ClientError(f"the off-site copy is not up to date: {'; '.join(problems)}")
     return status
 
@@ -164,19 +165,20 @@ def main() -> None:
         status = declare(module, client, result)
     except ClientError as error:
         module.fail_json(msg=error.reason, **result)
-    for copy in status.copies:
-        if copy.problem:
-            module.warn(f"The off-site copy is not up to date: {copy.volume}: {copy.problem}")
-        if copy.state in ("uncovered", "waiting"):
-            module.warn(f"The off-site copy does not cover {copy.volume}: {copy.reason or 'it has no backup yet'}")
-    if status.paused:
+    for copy in status["Copies"]:
+        if copy.get("Problem"):
+            module.warn(f"The off-site copy is not up to date: {copy['Volume']}: {copy['Problem']}")
+        if copy["State"] in ("uncovered", "waiting"):
+            reason = copy.get("Reason") or "it has no backup yet"
+            module.warn(f"The off-site copy does not cover {copy['Volume']}: {reason}")
+    if status["Paused"]:
         module.warn(
             f"The off-site copy is paused. If the former cluster is permanently gone: {advise_verb('offsite resume')}"
         )
-    if status.append_only and result["changed"]:
+    append_only = status.get("AppendOnly", False)
+    if append_only and result["changed"]:
         module.warn(offsite.APPEND_ONLY)
-    copies = [copy.json for copy in status.copies]
-    module.exit_json(copies=copies, paused=status.paused, append_only=status.append_only, **result)
+    module.exit_json(copies=status["Copies"], paused=status["Paused"], append_only=append_only, **result)
 
 
 if __name__ == "__main__":

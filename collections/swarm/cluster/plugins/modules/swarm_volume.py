@@ -214,11 +214,11 @@ from ..module_utils.swarm_client.api.answers import Json
 from ..module_utils.swarm_client.api.client import CONNECTION_SPEC
 from ..module_utils.swarm_client.api.errors import ClientError
 from ..module_utils.swarm_client.api.objects import list_nodes
-from ..module_utils.swarm_client.api.schema import VolumeInfo
+from ..module_utils.swarm_client.api.schema import ProofOutcome, VolumeInfo
 from ..module_utils.swarm_client.operations import backup_reads, volume_proof, volume_recovery
 from ..module_utils.swarm_client.operations.volume_recovery import LostVolume, Way
 from ..module_utils.swarm_client.resources import volume_changes, volumes
-from ..module_utils.swarm_client.resources.backup_jobs import Jobs
+from ..module_utils.swarm_client.resources.backup_jobs import ID, Jobs
 from ..module_utils.swarm_client.resources.cluster import find_node, node_summary
 from ..module_utils.swarm_client.resources.kills import KillWatch
 from ..module_utils.swarm_client.resources.volumes import PASSING
@@ -323,23 +323,22 @@ class ManagedVolume(Declaration):
         if self.params["wait"]:
             self._report_proof(volume_proof.await_proof(self.jobs, self.name, started.job))
 
-    def _report_proof(self, proof: volume_proof.Proof) -> None:
-        for repair in proof.repairs:
+    def _report_proof(self, proof: ProofOutcome) -> None:
+        verdict, reason = proof["Verdict"], proof.get("Reason", "")
+        for repair in proof.get("Repairs", ()):
             self.note(f"{repair}, in the backups of {self.name}")
-        if proof.verdict in ("failed", "postponed") or proof.snapshot is None:
-            how = "failed" if proof.verdict == "failed" else "was postponed"
-            output = f"\nThe last output:\n{proof.output}" if proof.output else ""
-            raise ClientError(f"the proof of {self.name} {how}: {proof.reason}{output}")
-        if proof.is_weak:
-            self.warnings.append(
-                f"the proof (restore test) of {self.name} has only the result {proof.verdict}: {proof.reason}"
-            )
+        if verdict in ("failed", "postponed") or "Snapshot" not in proof:
+            how = "failed" if verdict == "failed" else "was postponed"
+            output = f"\nThe last output:\n{proof['Output']}" if proof.get("Output") else ""
+            raise ClientError(f"the proof of {self.name} {how}: {reason}{output}")
+        if verdict in volume_proof.WEAK_VERDICTS:
+            self.warnings.append(f"the proof (restore test) of {self.name} has only the result {verdict}: {reason}")
         self.proof = {
-            "result": proof.verdict,
-            "reason": proof.reason,
-            "backup": proof.snapshot.short_id,
-            "node": proof.hostname,
-            "restore_seconds": proof.restore_seconds,
+            "result": verdict,
+            "reason": reason,
+            "backup": proof["Snapshot"]["ID"][:ID],
+            "node": proof.get("Hostname", ""),
+            "restore_seconds": proof.get("RestoreSeconds", 0.0),
         }
 
     def fetched(self) -> None:

@@ -628,6 +628,12 @@ class KeptService(TypedDict, total=False):
     Volumes: list[str]
 
 
+class KeyRights(TypedDict, total=False):
+    Protection: str
+    AppendOnly: bool
+    Summary: str
+
+
 class Kill(TypedDict, total=False):
     Service: str
     Host: str
@@ -703,6 +709,16 @@ class MaintenanceStatus(TypedDict, total=False):
     User: str
     Settings: MaintenanceSettings
     Warnings: list[str]
+
+
+class ManagerLogin(TypedDict, total=False):
+    Node: str
+    Hostname: str
+    Address: str
+    Port: int
+    HostKeys: list[str]
+    Problems: list[str]
+    Unchecked: list[str]
 
 
 class ManagerPosition(TypedDict, total=False):
@@ -919,10 +935,34 @@ class ObservedNode(TypedDict, total=False):
     Position: ManagerPosition
 
 
+class OffsiteChange(TypedDict, total=False):
+    Changed: bool
+    Rights: KeyRights
+
+
+class OffsiteHealth(TypedDict, total=False):
+    Volume: str
+    State: str
+    Busy: bool
+    Last: Snapshot
+    LastTime: str
+    Problem: str
+    Reason: str
+    Step: str
+
+
 class OffsiteInfo(TypedDict, total=False):
     State: str
     Problem: str
     LastBackup: str
+
+
+class OffsiteStatus(TypedDict, total=False):
+    Repository: str
+    Paused: bool
+    PasswordSecret: str
+    Copies: list[OffsiteHealth]
+    AppendOnly: bool
 
 
 class OrchestrationConfig(TypedDict, total=False):

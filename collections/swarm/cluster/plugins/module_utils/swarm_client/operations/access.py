@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 
 from ..api.answers import Json, parse_answer
 from ..api.client import Client, join_path
 from ..api.errors import ClientError
+from ..api.schema import ManagerLogin
 from ..rules.remedies import advise_verb
 
 KEYS = "/swarm-agent/v1/access-keys"
@@ -22,27 +23,6 @@ class KeyChange:
     changes: tuple[str, ...] = ()
     warnings: tuple[str, ...] = ()
     exposes: tuple[str, ...] = ()  # a sentence for each new privilege
-
-
-@dataclass(frozen=True)
-class Login:
-    """How access keys log in on one manager."""
-
-    hostname: str
-    node: str = ""
-    address: str = ""
-    port: int = 22
-    host_keys: tuple[str, ...] = ()
-    problems: tuple[str, ...] = ()
-    unchecked: tuple[str, ...] = ()
-    json: Json = field(default_factory=dict)
-
-    @property
-    def findings(self) -> list[str]:
-        return [
-            *(f"keys cannot log in: {it}" for it in self.problems),
-            *(f"not checked: {it}" for it in self.unchecked),
-        ]
 
 
 def list_keys(client: Client) -> list[Json]:
@@ -97,6 +77,12 @@ def remove_key(client: Client, name: str) -> None:
     client.delete(join_path(KEYS, name))
 
 
-def check_logins(client: Client) -> list[Login]:
+def check_logins(client: Client) -> list[ManagerLogin]:
     """Let each manager check its sshd."""
-    return [parse_answer(Login, found) for found in client.get("/swarm-agent/v1/access-logins")]
+    return list(client.get("/swarm-agent/v1/access-logins"))
+
+
+def list_findings(login: ManagerLogin) -> list[str]:
+    """Return why keys cannot log in on a manager, and what it could not check."""
+    problems = [f"keys cannot log in: {it}" for it in login.get("Problems", ())]
+    return problems + [f"not checked: {it}" for it in login.get("Unchecked", ())]

@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
-
 from ..api import polling
-from ..api.answers import Json, parse_answer
 from ..api.client import Client
 from ..api.errors import ClientError, Kind
 from ..api.polling import FOREVER, Tell, ignore, poll, read_patiently
-from ..resources.backup_jobs import STATE, Backup
+from ..api.schema import KeyRights, OffsiteChange, OffsiteHealth, OffsiteStatus
+from ..resources.backup_jobs import STATE
 from ..rules.remedies import PROTECTION_PAGE, advise_verb
 
 PATH = "/swarm-agent/v1/offsite"
@@ -20,75 +18,41 @@ _VERDICTS = {
     "unprotected": "The off-site copy is not protected against stolen keys",
     "unusable": "The off-site copy cannot work",
 }
+_UNTESTED: KeyRights = {"Protection": "untested", "Summary": "the test needs agents of release 0.8"}
+OFF: OffsiteStatus = {"Repository": "", "Paused": False, "Copies": []}
 
 
-@dataclass(frozen=True)
-class Copy:
-    """The off-site copy of one volume, or of the cluster's state."""
-
-    volume: str
-    state: str  # ok, waiting (for the first backup), copying, late, failed, paused or uncovered
-    busy: bool = False  # a result is still to come
-    last: Backup | None = None
-    last_time: str = ""  # of the newest backup; after a restore, `last` can be an older one
-    problem: str = ""
-    reason: str = ""  # why it is uncovered
-    step: str = ""
-    json: Json = field(default_factory=dict)
-
-    @property
-    def title(self) -> str:
-        return "cluster state" if self.volume == STATE else self.volume
+def name_copy(copy: OffsiteHealth) -> str:
+    """Return what a copy is of: a volume, or the cluster's state."""
+    return "cluster state" if copy["Volume"] == STATE else copy["Volume"]
 
 
-@dataclass(frozen=True)
-class Status:
-    """Without a `repository`, the copy is off. The state's copy comes first."""
-
-    repository: str = ""
-    paused: bool = False
-    password_secret: str = ""  # "": state backups are off
-    copies: tuple[Copy, ...] = ()
-    append_only: bool = False
-    json: Json = field(default_factory=dict)
-
-    @property
-    def failing(self) -> list[Copy]:
-        return [copy for copy in self.copies if copy.problem]
+def list_failing(status: OffsiteStatus) -> list[OffsiteHealth]:
+    return [copy for copy in status["Copies"] if copy.get("Problem")]
 
 
-@dataclass(frozen=True)
-class Rights:
-    """What the keys can do on the server. The defaults stand for an agent that does not test them."""
-
-    protection: str = "untested"  # or protected, unprotected, unusable
-    summary: str = "the test needs agents of release 0.8"
-
-    @property
-    def verdict(self) -> str:
-        text = (
-            f"{_VERDICTS.get(self.protection, 'The permissions of the off-site keys were not tested')}: {self.summary}."
-        )
-        return text if self.protection == "protected" else f"{text} See {PROTECTION_PAGE}"
+def describe_rights(rights: KeyRights) -> str:
+    """Return what the keys can do on the server."""
+    verdict = _VERDICTS.get(rights["Protection"], "The permissions of the off-site keys were not tested")
+    text = f"{verdict}: {rights['Summary']}."
+    return text if rights["Protection"] == "protected" else f"{text} See {PROTECTION_PAGE}"
 
 
-@dataclass(frozen=True)
-class Change:
-    changed: bool
-    rights: Rights = Rights()
-
-
-def read_status(client: Client) -> Status:
-    """Return the status. For an agent before 0.7, the error has the kind UNKNOWN_ROUTE."""
-    if (found := client.find(PATH)) is None:
+def read_status(client: Client) -> OffsiteStatus:
+    """Return the status, with the state's copy first. For an agent before 0.7, the error has the kind UNKNOWN_ROUTE."""
+    status: OffsiteStatus | None = client.find(PATH)
+    if status is None:
         raise ClientError("an off-site copy needs release 0.7", remedy="upgrade the agents", kind=Kind.UNKNOWN_ROUTE)
-    return parse_answer(Status, found)
+    return status
 
 
-def set_repository(client: Client, repository: str, keys: str, password: str, *, dry_run: bool = False) -> Change:
+def set_repository(
+    client: Client, repository: str, keys: str, password: str, *, dry_run: bool = False
+) -> OffsiteChange:
     """Test the repository and the permissions of its keys, and store both."""
     request = {"Repository": repository, "Keys": keys, "Password": password, "DryRun": dry_run}
-    return parse_answer(Change, client.post(PATH, request))
+    change: OffsiteChange = client.post(PATH, request)
+    return {"Rights": _UNTESTED, **change}  # an older agent does not test them
 
 
 def start_sync(client: Client, *, init: bool = False, resume: bool = False) -> None:
@@ -101,23 +65,24 @@ def disable_copy(client: Client) -> None:
     client.delete(PATH)
 
 
-def await_results(client: Client, timeout: float = FOREVER, tell: Tell = ignore) -> Status:
-    """Wait until each copy is up to date or `failing`, and return the status.
+def await_results(client: Client, timeout: float = FOREVER, tell: Tell = ignore) -> OffsiteStatus:
+    """Wait until each copy is up to date or has a problem, and return the status.
 
     The volumes are copied after the cluster's state, so a failure of the state's copy ends the wait."""
     remedy, told, last_busy = f"the copy continues, see {advise_verb('offsite status')}", set[str](), 0.0
     for waited in poll(timeout, POLL):
         status = read_patiently(lambda: read_status(client), remedy)
-        if not status.repository:
+        if not status["Repository"]:
             raise ClientError("the off-site copy was turned off meanwhile")
-        of_state, is_busy = status.copies[0], any(copy.busy for copy in status.copies)
-        behind = [copy.title for copy in status.copies if copy.busy or copy.state == "copying"]
-        if not behind or (status.failing and not is_busy) or (of_state.problem and not of_state.busy):
+        of_state, is_busy = status["Copies"][0], any(copy["Busy"] for copy in status["Copies"])
+        behind = [name_copy(copy) for copy in status["Copies"] if copy["Busy"] or copy["State"] == "copying"]
+        if not behind or (list_failing(status) and not is_busy) or (of_state.get("Problem") and not of_state["Busy"]):
             return status
         last_busy = waited if is_busy else last_busy
         if waited - last_busy > polling.PATIENCE:  # no running job would update them
             break
-        for line in sorted({f"{copy.title}: {copy.step}" for copy in status.copies if copy.step} - told):
+        steps = {f"{name_copy(copy)}: {copy['Step']}" for copy in status["Copies"] if copy.get("Step")}
+        for line in sorted(steps - told):
             told.add(line)
             tell(line)
     raise ClientError(f"the off-site copy still lacks {', '.join(behind)} after {waited:.0f} s", remedy=remedy)

@@ -364,7 +364,7 @@ class Recovery:
         except ClientError as error:
             lines = [f"The new state backup failed: {error.reason}. Try again with {advise_verb('state backup')}."]
         with contextlib.suppress(ClientError):
-            if failing := [copy.volume for copy in offsite.read_status(self._client).failing]:
+            if failing := [copy["Volume"] for copy in offsite.list_failing(offsite.read_status(self._client))]:
                 lines.append(
                     f"The off-site copy of {', '.join(failing)} is not up to date; run {advise_verb('offsite sync')}."
                 )

@@ -2,36 +2,17 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
-
-from ..api.answers import Json, parse_answer
 from ..api.client import Client
 from ..api.errors import ClientError
 from ..api.polling import poll, read_patiently
-from ..api.schema import ProofHealth
+from ..api.schema import ProofHealth, ProofOutcome
 from ..resources import backup_jobs
-from ..resources.backup_jobs import Backup, Jobs, Started
+from ..resources.backup_jobs import Jobs, Started
 from ..resources.volumes import make_volume_path
 from ..rules.remedies import Action, advise_verb
 
-
-@dataclass(frozen=True)
-class Proof:
-    """How a proof ended. `output` has the last lines of the service or its check."""
-
-    verdict: str
-    reason: str = ""
-    hostname: str = ""
-    snapshot: Backup | None = None
-    restore_seconds: float = 0.0
-    output: str = ""
-    repairs: tuple[str, ...] = ()
-    json: Json = field(default_factory=dict)
-
-    @property
-    def is_weak(self) -> bool:
-        """Return whether it succeeded although nothing has checked the service's data."""
-        return self.verdict in ("restored", "started")
+WEAK_VERDICTS = ("restored", "started")
+"""The proof has succeeded, although nothing has checked the service's data."""
 
 
 def has_backup(client: Client, name: str) -> bool:
@@ -49,7 +30,7 @@ def start_proof(jobs: Jobs, name: str, node: str) -> Started:
     return jobs.start(name, "proof", {"Node": node})
 
 
-def await_proof(jobs: Jobs, name: str, run: str) -> Proof:
+def await_proof(jobs: Jobs, name: str, run: str) -> ProofOutcome:
     """Wait until a proof has ended, and report each of its phases. Raises ClientError."""
     phase, remedy = "", f"see {advise_verb(f'volume verify {name} --last')}"
     for _waited in poll(jobs.timeout, backup_jobs.POLL):
@@ -58,7 +39,7 @@ def await_proof(jobs: Jobs, name: str, run: str) -> Proof:
         )
         last, running = health.get("Last") or {}, health.get("Run") or {}
         if last.get("Run") == run:
-            return parse_answer(Proof, last)
+            return last
         if running.get("ID") != run:
             raise ClientError(
                 "the result of the proof (restore test) is not known; the volume or its repository has changed",

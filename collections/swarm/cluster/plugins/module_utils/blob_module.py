@@ -66,7 +66,6 @@ def run(kind, extra_spec=None):
         argument_spec={**CONNECTION_SPEC, **BLOB_SPEC, "data": shown, "data_base64": shown, **(extra_spec or {})},
         required_if=[("state", "present", ("data", "data_base64"), True)],
         mutually_exclusive=[("data", "data_base64")],
-        supports_check_mode=True,
     )
     if module.params["data_base64"] in module.hidden:
         with contextlib.suppress(ValueError):  # the declaration reports it

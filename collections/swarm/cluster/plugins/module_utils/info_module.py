@@ -50,9 +50,7 @@ def run_info_module(key, read, get_names=spec_names, extra_spec=None, order=None
 
     In check mode, the list is empty if there is no cluster yet.
     """
-    module = SwarmModule(
-        argument_spec={**CONNECTION_SPEC, **LISTING_SPEC, **(extra_spec or {})}, supports_check_mode=True
-    )
+    module = SwarmModule(argument_spec={**CONNECTION_SPEC, **LISTING_SPEC, **(extra_spec or {})})
     params = module.params
     found = read_or_fail(module, lambda client: read(client, params), without_cluster=[])
     items = filter_items(found, params["name"], params["labels"], get_names)

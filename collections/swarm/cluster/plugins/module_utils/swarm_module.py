@@ -25,14 +25,14 @@ def _select_shown(options: dict[str, Any]) -> dict[str, Any]:
 
 
 class SwarmModule(AnsibleModule):
-    """`hidden` has further texts that the diff must not show."""
+    """Every module supports check mode. `hidden` has further texts that the diff must not show."""
 
     no_log_values: set[str]
 
     def __init__(self, *arguments: Any, **options: Any) -> None:
         self.hidden: set[str] = set()
         self._is_validating = True
-        super().__init__(*arguments, **options)
+        super().__init__(*arguments, supports_check_mode=True, **options)
         self._is_validating = False
 
     def _load_params(self) -> None:

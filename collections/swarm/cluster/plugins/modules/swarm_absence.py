@@ -157,7 +157,6 @@ def main() -> None:
             "wait_timeout": {"type": "int", "default": 600},
         },
         required_if=[("state", "away", ("boot",))],
-        supports_check_mode=True,
     )
     client = Client(module.params["socket"], module.params["timeout"])
     try:

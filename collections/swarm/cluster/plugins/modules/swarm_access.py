@@ -203,7 +203,6 @@ def main() -> None:
             "expires": {"type": "str"},
         },
         required_if=[("state", "present", ("public_key", "role", "stacks"))],
-        supports_check_mode=True,
     )
     params = module.params
     if "PRIVATE KEY" in (params["public_key"] or ""):

@@ -53,7 +53,7 @@ from ..module_utils.swarm_module import SwarmModule
 
 
 def main() -> None:
-    module = SwarmModule(argument_spec=CONNECTION_SPEC, supports_check_mode=True)
+    module = SwarmModule(argument_spec=CONNECTION_SPEC)
     keys = read_or_fail(module, list_keys, without_cluster=[])
     module.exit_json(changed=False, access_keys=keys)
 

@@ -579,7 +579,6 @@ def main():
             "tools": {"type": "list", "elements": "str", "choices": list(data_tools.TOOLS), "default": []},
         },
         required_if=[("state", "present", ("archive", "unit"))],
-        supports_check_mode=True,
     )
     home, units = Home(module, module.params["home"]), AgentUnits(module, setting(module, "socket", SOCKET))
     if module.params["state"] == "absent":

@@ -325,7 +325,6 @@ def main():
             "renew_days": {"type": "int", "default": 30},
         },
         required_if=[("kind", "node", ("root_cert", "root_key", "common_name", "cluster_id"))],
-        supports_check_mode=True,
     )
     if IMPORT_ERROR:
         module.fail_json(msg=missing_required_lib("cryptography"), exception=IMPORT_ERROR)

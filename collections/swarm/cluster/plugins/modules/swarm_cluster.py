@@ -686,7 +686,6 @@ def main():
             "wait_timeout": {"type": "int", "default": 60},
         },
         required_by={"signing_ca_key": "signing_ca_cert"},
-        supports_check_mode=True,
     )
     cluster = Cluster(module)
     cluster.warn_about_labels(Place.CLUSTER)

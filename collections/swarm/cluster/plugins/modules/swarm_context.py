@@ -74,7 +74,6 @@ def main():
             "config": {"type": "path", "default": CONFIG},
             "state": {"type": "str", "choices": ["present", "absent"], "default": "present"},
         },
-        supports_check_mode=True,
     )
     asked = module.params
     context = Context(asked["name"], asked["config"])

@@ -135,7 +135,6 @@ def main() -> None:
     module = SwarmModule(
         argument_spec={**CONNECTION_SPEC, **OPTIONS},
         required_if=[("state", "released", ["node"])],
-        supports_check_mode=True,
     )
     result: dict[str, Any] = {"changed": False, "deleted": [], "kept": [], "freed": 0}
     make_room = prune_copies if module.params["state"] == "pruned" else release_reserve

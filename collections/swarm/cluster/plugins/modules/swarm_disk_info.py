@@ -77,7 +77,7 @@ def describe_disk(hostname: str, disk: dict[str, Any]) -> dict[str, Any]:
 
 
 def main() -> None:
-    module = SwarmModule(argument_spec={**CONNECTION_SPEC, "node": {"type": "str"}}, supports_check_mode=True)
+    module = SwarmModule(argument_spec={**CONNECTION_SPEC, "node": {"type": "str"}})
     hosts = read_or_fail(module, lambda client: disks.read_usage(client, module.params["node"]))
     errors = [f"{host['Hostname']}: {text}" for host in hosts for text in host["Errors"]]
     for text in errors:

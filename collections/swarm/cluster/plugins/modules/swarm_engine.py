@@ -400,7 +400,6 @@ def main():
             "config": {"type": "path", "default": "/etc/docker/daemon.json"},
             "service": {"type": "str", "default": "docker.service"},
         },
-        supports_check_mode=True,
     )
     asked, path, unit = module.params, module.params["config"], Unit(module, module.params["service"])
     packages, dockerd = Packages(module), module.get_bin_path("dockerd")

@@ -225,7 +225,6 @@ def main() -> None:
             "force": {"type": "bool", "default": False},
             "contents": {"type": "str", "no_log": True},
         },
-        supports_check_mode=True,
     )
     env = Env(module)
     run_and_exit(module, env, env.run)

@@ -85,7 +85,6 @@ def main() -> None:
     module = SwarmModule(
         argument_spec={**CONNECTION_SPEC, "stack": {"type": "str"}, "history": {"type": "bool", "default": False}},
         required_if=[("history", True, ["stack"])],
-        supports_check_mode=True,
     )
     access, stack = Declaration(module), module.params["stack"]
     if stack is not None and not stack.strip():

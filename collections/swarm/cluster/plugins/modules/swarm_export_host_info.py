@@ -57,7 +57,6 @@ def main() -> None:
             "socket": {"type": "path", "default": "/run/docker.sock"},
             "timeout": {"type": "int", "default": 60},
         },
-        supports_check_mode=True,
     )
     try:
         found = survey_host(Client(module.params["socket"], module.params["timeout"]))

@@ -69,7 +69,6 @@ def main():
             "socket": {"type": "path", "default": "/run/docker.sock"},
             "timeout": {"type": "int", "default": 60},
         },
-        supports_check_mode=True,
     )
     client = Client(module.params["socket"], module.params["timeout"])
     try:

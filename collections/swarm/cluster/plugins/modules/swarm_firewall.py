@@ -123,7 +123,6 @@ def main() -> None:
             "router_address": {"type": "str", "default": ""},
         },
         mutually_exclusive=[("keep_only", it) for it in ("hosts", "purge", "ports", "router", "router_address")],
-        supports_check_mode=True,
     )
     asked = module.params
     try:

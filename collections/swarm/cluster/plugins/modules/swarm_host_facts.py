@@ -236,7 +236,6 @@ def main():
             "agent_home": {"type": "path", "default": agent_python.HOME},
             "controller_time": {"type": "float", "default": 0},
         },
-        supports_check_mode=True,
     )
     ports = PORTS + (MANAGER_PORTS if module.params["manager"] else [])
     facts = hostfacts.gather(ports, module.params["controller_time"], Client)

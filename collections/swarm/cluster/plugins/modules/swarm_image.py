@@ -137,7 +137,6 @@ def main():
             "nodes": {"type": "list", "elements": "str", "default": []},
             "wait_timeout": {"type": "int", "default": 600},
         },
-        supports_check_mode=True,
     )
     image = Image(module)
     run_and_exit(module, image, image.work)

@@ -411,7 +411,6 @@ def main():
         },
         required_one_of=[("export", "src")],
         mutually_exclusive=[("export", "src")],
-        supports_check_mode=True,
     )
     declaration = Import(module)
     run_and_exit(module, declaration, declaration.work)

@@ -201,9 +201,7 @@ def gather(client, info, services):
 
 
 def main():
-    module = SwarmModule(
-        argument_spec={**CONNECTION_SPEC, "services": {"type": "bool", "default": False}}, supports_check_mode=True
-    )
+    module = SwarmModule(argument_spec={**CONNECTION_SPEC, "services": {"type": "bool", "default": False}})
     client = Client(module.params["socket"], module.params["timeout"])
     try:
         result = gather(client, read_membership(client), module.params["services"])

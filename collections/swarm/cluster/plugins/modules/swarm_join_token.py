@@ -107,7 +107,6 @@ def main():
             "revoke": {"type": "str", "no_log": True},
             "cluster_id": {"type": "str"},
         },
-        supports_check_mode=True,
     )
     tokens = Tokens(module)
     run_and_exit(module, tokens, tokens.work)

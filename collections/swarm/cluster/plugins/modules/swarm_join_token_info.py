@@ -88,7 +88,7 @@ def gather(client):
 
 
 def main():
-    module = SwarmModule(argument_spec=dict(CONNECTION_SPEC), supports_check_mode=True)
+    module = SwarmModule(argument_spec=dict(CONNECTION_SPEC))
     client = Client(module.params["socket"], module.params["timeout"])
     try:
         result = gather(client)

@@ -97,7 +97,7 @@ def loss_of(entry: dict[str, Any]) -> dict[str, Any]:
 
 def main() -> None:
     options = {"nodes": {"type": "list", "elements": "str"}, "all_nodes": {"type": "bool", "default": False}}
-    module = SwarmModule(argument_spec={**CONNECTION_SPEC, **options}, supports_check_mode=True)
+    module = SwarmModule(argument_spec={**CONNECTION_SPEC, **options})
     report = read_or_fail(module, lambda client: ask(client, module.params["nodes"], module.params["all_nodes"]))
     losses = [loss_of(entry) for entry in report["Hosts"]]
     module.exit_json(changed=False, severity=report["Severity"], summary=report["Summary"], losses=losses)

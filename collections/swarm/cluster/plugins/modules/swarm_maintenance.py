@@ -144,7 +144,6 @@ def main() -> None:
             "retry_after": {"type": "int", "default": maintenance.RETRY_AFTER},
             "wait_timeout": {"type": "int", "default": 60},
         },
-        supports_check_mode=True,
     )
     declaration = StackMaintenance(module)
     run_and_exit(module, declaration, declaration.run)

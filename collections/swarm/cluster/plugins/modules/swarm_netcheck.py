@@ -217,7 +217,6 @@ def main():
             "encrypted": {"type": "bool", "default": False},
             "candidates": {"type": "dict"},
         },
-        supports_check_mode=True,
     )
     asked = module.params
     if asked["name"] not in asked["peers"]:

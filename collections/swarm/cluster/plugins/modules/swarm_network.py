@@ -123,7 +123,6 @@ def main():
             "recreate": {"type": "bool", "default": False},
             "wait_timeout": {"type": "int", "default": 60},
         },
-        supports_check_mode=True,
     )
     network = Network(module)
     network.warn_about_labels(Place.NETWORK)

@@ -434,7 +434,6 @@ def main():
             "wait_timeout": {"type": "int", "default": 120},
         },
         required_if=[("state", "present", ("name",)), ("state", "absent", ("name",)), ("state", "joined", ("tokens",))],
-        supports_check_mode=True,
     )
     state = NodeState(module)
     state.warn_about_labels(Place.NODE)

@@ -157,7 +157,6 @@ def main() -> None:
             "wait_timeout": {"type": "int", "default": 3600},
         },
         required_if=[("state", "present", ("repository", "keys"))],
-        supports_check_mode=True,
     )
     client = Client(module.params["socket"], module.params["timeout"])
     result: dict[str, object] = {"changed": False}

@@ -152,7 +152,6 @@ def main() -> None:
             "allow": {"type": "list", "elements": "str", "default": []},
         },
         required_if=[("state", "present", ("domain",))],
-        supports_check_mode=True,
     )
     declaration = ProjectPreviews(module)
     run_and_exit(module, declaration, declaration.run)

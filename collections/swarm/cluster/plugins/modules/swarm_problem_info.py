@@ -90,7 +90,7 @@ def problem(kind: str, name: str, text: str, reason: str, is_error: bool) -> dic
 
 def main() -> None:
     fail_on = {"type": "str", "choices": ["never", "warning", "error"], "default": "never"}
-    module = SwarmModule(argument_spec={**CONNECTION_SPEC, "fail_on": fail_on}, supports_check_mode=True)
+    module = SwarmModule(argument_spec={**CONNECTION_SPEC, "fail_on": fail_on})
     try:
         result = gather(Declaration(module))
     except ClientError as error:

@@ -114,7 +114,6 @@ def main() -> None:
         },
         required_if=[("state", "following", ["manager_addr"])],
         required_together=[("backup", "password")],
-        supports_check_mode=True,
     )
     params = module.params
     client = Client(params["socket"], params["timeout"])

@@ -114,7 +114,6 @@ def main():
             "ignore_services": {"type": "list", "elements": "str", "default": []},
             "wait_timeout": {"type": "int", "default": 120},
         },
-        supports_check_mode=True,
     )
     client = Client(module.params["socket"], module.params["timeout"])
     timeout = module.params["wait_timeout"]

@@ -161,7 +161,6 @@ def main() -> None:
             "wait_timeout": {"type": "int", "default": 600},
         },
         required_if=[("state", "released", ("address",)), ("state", "rejoined", ("boot",))],
-        supports_check_mode=True,
     )
     params = module.params
     client = Client(params["socket"], params["timeout"])

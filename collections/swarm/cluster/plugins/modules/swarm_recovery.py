@@ -128,7 +128,6 @@ def main() -> None:
             "agreed": {"type": "dict"},
             "wait_timeout": {"type": "int", "default": 3600},
         },
-        supports_check_mode=True,
     )
     params = module.params
     recovery = Recovery(

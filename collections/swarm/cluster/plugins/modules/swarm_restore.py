@@ -173,7 +173,6 @@ def main() -> None:
             ("state", "restored", ("repository", "password", "plan")),
             ("state", "finished", ("repository", "plan")),
         ],
-        supports_check_mode=True,
     )
     restore = Restore(module, Client(module.params["socket"], module.params["timeout"]))
     try:

@@ -161,7 +161,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_module import 
 
 
 def main():
-    module = SwarmModule(argument_spec=SERVICE_SPEC, required_if=REQUIRED_IF, supports_check_mode=True)
+    module = SwarmModule(argument_spec=SERVICE_SPEC, required_if=REQUIRED_IF)
     service = Service(module)
     run_and_exit(module, service, service.work)
 

@@ -67,7 +67,7 @@ from ..module_utils.swarm_module import SwarmModule
 
 def main() -> None:
     services = {"type": "list", "elements": "dict", "required": True}
-    module = SwarmModule(argument_spec={**CONNECTION_SPEC, "services": services}, supports_check_mode=True)
+    module = SwarmModule(argument_spec={**CONNECTION_SPEC, "services": services})
     declare_list_and_exit(module, "services", Service, SERVICE_SPEC, required_if=REQUIRED_IF)
 
 

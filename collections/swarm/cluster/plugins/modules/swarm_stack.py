@@ -398,7 +398,6 @@ def main():
             "contents": {"type": "dict", "no_log": True},
         },
         required_if=[("state", "present", ("file", "definition"), True)],
-        supports_check_mode=True,
     )
     if not module.params["name"].strip():
         module.fail_json(msg="name is empty; check the variable that should give it")

@@ -530,7 +530,6 @@ def main() -> None:
             "wait_timeout": {"type": "int", "default": 3600},
         },
         required_if=[("adopt", True, ("node",)), ("state", "fetched", ("path",)), ("state", "copied", ("source",))],
-        supports_check_mode=True,
     )
     is_recovery = module.params["state"] == "recovered"
     for option in ("empty", "allow_mix"):

@@ -109,7 +109,6 @@ def gather(client: Client, names: list[str] | None, node: str | None) -> list[Js
 def main() -> None:
     module = SwarmModule(
         argument_spec={**CONNECTION_SPEC, "name": {"type": "list", "elements": "str"}, "node": {"type": "str"}},
-        supports_check_mode=True,
     )
     names, node = module.params["name"], module.params["node"]
     found = read_or_fail(module, lambda client: gather(client, names, node), without_cluster=[])

@@ -86,7 +86,8 @@ def simulate(folder: Path) -> Fleet:
     for module in (real / "plugins" / "modules").glob("swarm_*.py"):
         (copy / "plugins" / "modules" / module.name).touch()
         (copy / "plugins" / "action" / module.name).symlink_to(Path(__file__).with_name("simulated.py"))
-    (copy / "plugins" / "action" / "checked.py").symlink_to(Path(__file__).with_name("simulated.py"))
+    for name in ("checked.py", "translated.py"):
+        (copy / "plugins" / "action" / name).symlink_to(Path(__file__).with_name("simulated.py"))
     return Fleet(folder)
 
 

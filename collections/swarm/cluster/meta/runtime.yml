@@ -49,6 +49,7 @@ plugin_routing:
     swarm_access_info: {action_plugin: swarm.cluster.checked}
     swarm_certificate: {action_plugin: swarm.cluster.checked}
     swarm_cluster: {action_plugin: swarm.cluster.checked}
+    swarm_config: {action_plugin: swarm.cluster.translated}
     swarm_config_info: {action_plugin: swarm.cluster.checked}
     swarm_context: {action_plugin: swarm.cluster.checked}
     swarm_disk: {action_plugin: swarm.cluster.checked}
@@ -65,6 +66,7 @@ plugin_routing:
     swarm_loss_info: {action_plugin: swarm.cluster.checked}
     swarm_maintenance: {action_plugin: swarm.cluster.checked}
     swarm_netcheck: {action_plugin: swarm.cluster.checked}
+    swarm_network: {action_plugin: swarm.cluster.translated}
     swarm_network_info: {action_plugin: swarm.cluster.checked}
     swarm_node: {action_plugin: swarm.cluster.checked}
     swarm_node_info: {action_plugin: swarm.cluster.checked}
@@ -76,7 +78,9 @@ plugin_routing:
     swarm_reboot: {action_plugin: swarm.cluster.checked}
     swarm_recovery: {action_plugin: swarm.cluster.checked}
     swarm_restore: {action_plugin: swarm.cluster.checked}
+    swarm_secret: {action_plugin: swarm.cluster.translated}
     swarm_secret_info: {action_plugin: swarm.cluster.checked}
+    swarm_service: {action_plugin: swarm.cluster.translated}
     swarm_service_info: {action_plugin: swarm.cluster.checked}
     swarm_task_info: {action_plugin: swarm.cluster.checked}
     swarm_volume: {action_plugin: swarm.cluster.checked}

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import contextlib
+import fcntl
 import os
 import subprocess
-from collections.abc import Mapping, Sequence
+import time
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 
 
@@ -75,3 +78,29 @@ def run_to_file(argv: Sequence[str], path: Path, *, timeout: float = 60) -> None
     if done.returncode != 0:
         said = done.stderr.decode(errors="replace").strip() or "nothing printed"
         raise LabError(f"'{' '.join(argv)}' failed with exit code {done.returncode}: {said}")
+
+
+def read_arguments(pid: int) -> list[str]:
+    """Return a process's command line. It is empty when the process is gone or a zombie."""
+    try:
+        return Path(f"/proc/{pid}/cmdline").read_bytes().decode(errors="replace").split("\0")[:-1]
+    except OSError:
+        return []
+
+
+def wait_until(condition: Callable[[], bool], what: str, seconds: float) -> None:
+    """Raise LabError unless the condition holds in time."""
+    deadline = time.monotonic() + seconds
+    while not condition():
+        if time.monotonic() > deadline:
+            raise LabError(f"timed out after {seconds:.0f} s waiting for {what}")
+        time.sleep(0.05)
+
+
+@contextlib.contextmanager
+def lock_folder(directory: Path) -> Iterator[None]:
+    """Create a folder and hold its lock. The kernel releases the lock if its holder dies."""
+    directory.mkdir(parents=True, exist_ok=True)
+    with open(os.open(directory / "lock", os.O_CREAT | os.O_RDWR, 0o600)) as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        yield

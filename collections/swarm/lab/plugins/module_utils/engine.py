@@ -18,10 +18,9 @@ import os
 import signal
 import subprocess
 import time
-from collections.abc import Callable
 from pathlib import Path
 
-from .command import LabError, attempt, run
+from .command import LabError, attempt, read_arguments, run, wait_until
 from .state import Home
 
 SOCKET = "/var/run/docker.sock"
@@ -71,7 +70,7 @@ def start(home: Home) -> bool:
     if _engine_starts():
         # Installing the package may have started an engine that is not ready yet. A second engine would conflict with
         # it over the same files.
-        _wait_until(answers, "the local Docker engine to respond")
+        wait_until(answers, "the local Docker engine to respond", _START_SECONDS)
         return False
     home.directory.mkdir(parents=True, exist_ok=True)
     _remember_forwarding(home)
@@ -92,7 +91,7 @@ def stop(home: Home) -> bool:
         _unit_mark(home).unlink()
     elif (pid := _plain_engine(home)) is not None:
         os.kill(pid, signal.SIGTERM)
-        _wait_until(lambda: _program(pid) != "dockerd", "the local Docker engine to stop")
+        wait_until(lambda: _program(pid) != "dockerd", "the local Docker engine to stop", _START_SECONDS)
     _restore_forwarding(home)
     return True
 
@@ -151,7 +150,7 @@ def _engine_starts() -> bool:
     here = os.readlink("/proc/self/ns/pid")
     for entry in Path("/proc").glob("[0-9]*"):
         try:
-            own_files = "--data-root" in _command(int(entry.name))
+            own_files = "--data-root" in read_arguments(int(entry.name))
             if _program(int(entry.name)) == "dockerd" and not own_files and os.readlink(entry / "ns" / "pid") == here:
                 return True
         except OSError:
@@ -164,7 +163,7 @@ def _plain_engine(home: Home) -> int | None:
     own = _pid_file(home)
     for entry in Path("/proc").glob("[0-9]*"):
         if _program(int(entry.name)) == "dockerd":
-            arguments = _command(int(entry.name))
+            arguments = read_arguments(int(entry.name))
             named = Path(arguments[arguments.index("--pidfile") + 1]) if "--pidfile" in arguments[:-1] else None
             if named is not None and named.parts[-2:] == own.parts[-2:] and (named == own or not named.exists()):
                 return int(entry.name)
@@ -179,16 +178,8 @@ def _stale(pid_file: Path, program: str) -> bool:
         return True
 
 
-def _command(pid: int) -> list[str]:
-    """A process's command line. Empty when it is gone or a zombie."""
-    try:
-        return Path(f"/proc/{pid}/cmdline").read_bytes().decode(errors="replace").split("\0")[:-1]
-    except OSError:
-        return []
-
-
 def _program(pid: int) -> str:
-    command = _command(pid)
+    command = read_arguments(pid)
     return Path(command[0]).name if command else ""
 
 
@@ -206,11 +197,3 @@ def _forwarding(home: Home) -> Path:
 
 def _systemd_runs() -> bool:
     return Path("/run/systemd/system").is_dir()
-
-
-def _wait_until(condition: Callable[[], bool], what: str, seconds: float = _START_SECONDS) -> None:
-    deadline = time.monotonic() + seconds
-    while not condition():
-        if time.monotonic() > deadline:
-            raise LabError(f"timed out after {seconds:.0f} s waiting for {what}")
-        time.sleep(0.1)

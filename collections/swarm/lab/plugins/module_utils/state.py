@@ -16,15 +16,14 @@ inventory `inventories/lab-x.yml`.
 from __future__ import annotations
 
 import contextlib
-import fcntl
 import ipaddress
 import json
 import os
 import shutil
-from collections.abc import Iterator
 from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 
+from .command import lock_folder
 from .identity import lab_id
 
 Link = tuple[str, str]
@@ -127,13 +126,6 @@ class Home:
         if self.directory.is_dir() and not any(self.directory.iterdir()):
             self.directory.rmdir()
 
-    @contextlib.contextmanager
-    def locked(self) -> Iterator[None]:
-        """Lock the lab, so that one process changes it at a time. The kernel releases the lock if its holder dies."""
-        self.directory.mkdir(parents=True, exist_ok=True)
-        descriptor = os.open(self.directory / "lock", os.O_CREAT | os.O_RDWR | os.O_CLOEXEC, 0o600)
-        try:
-            fcntl.flock(descriptor, fcntl.LOCK_EX)
-            yield
-        finally:
-            os.close(descriptor)
+    def locked(self) -> contextlib.AbstractContextManager[None]:
+        """Lock the lab, so that one process changes it at a time."""
+        return lock_folder(self.directory)

@@ -14,7 +14,6 @@ ports, the fleet chooses others.
 from __future__ import annotations
 
 import contextlib
-import fcntl
 import hashlib
 import ipaddress
 import json
@@ -23,12 +22,12 @@ import shutil
 import signal
 import socket
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import asdict, dataclass, field, replace
+from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 
-from .command import LabError, run
+from .command import LabError, lock_folder, read_arguments, run, wait_until
 from .identity import choose_subnet, host_address, host_names, lab_id
 from .vm_image import EMULATION, QEMU, SLOW_CLOCK_FLAGS, Accelerator, VmImage, accelerator
 
@@ -103,7 +102,6 @@ class Fleet:
     """The VMs of one folder."""
 
     directory: Path
-    _lock: str = field(default="lock", repr=False)
 
     def of(self, name: str) -> Path:
         """A VM's folder."""
@@ -138,16 +136,9 @@ class Fleet:
         """Return the pid of a running VM. Returns None if the pid file is missing or stale."""
         return pid_of(self.of(name))
 
-    @contextlib.contextmanager
-    def locked(self) -> Iterator[None]:
+    def locked(self) -> contextlib.AbstractContextManager[None]:
         """Lock the fleet, so that one process changes it at a time."""
-        self.directory.mkdir(parents=True, exist_ok=True)
-        descriptor = os.open(self.directory / self._lock, os.O_CREAT | os.O_RDWR | os.O_CLOEXEC, 0o600)
-        try:
-            fcntl.flock(descriptor, fcntl.LOCK_EX)
-            yield
-        finally:
-            os.close(descriptor)
+        return lock_folder(self.directory)
 
 
 # --- decisions --------------------------------------------------------------------------------------------------------
@@ -302,7 +293,7 @@ def pid_of(folder: Path) -> int | None:
         pid = int((folder / "pid").read_text())
     except (OSError, ValueError):
         return None
-    arguments = _arguments(pid)
+    arguments = read_arguments(pid)
     return pid if arguments and Path(arguments[0]).name == QEMU and str(folder / "pid") in arguments else None
 
 
@@ -377,26 +368,18 @@ def _end(folder: Path) -> None:
     pid = pid_of(folder)
     if pid is not None:
         os.kill(pid, signal.SIGKILL)
-        _until(lambda: not _arguments(pid), f"process {pid} to exit")
+        wait_until(lambda: not read_arguments(pid), f"process {pid} to exit", 30)
     (folder / "pid").unlink(missing_ok=True)
 
 
 def _end_orphans() -> None:
     """Kill VMs whose folder no longer exists, for example because their checkout was deleted."""
     for entry in Path("/proc").glob("[0-9]*"):
-        arguments = _arguments(int(entry.name))
+        arguments = read_arguments(int(entry.name))
         if arguments and Path(arguments[0]).name == QEMU and "-pidfile" in arguments[:-1]:
             ours = any(word.startswith("lab-host") for word in arguments)
             if ours and not Path(arguments[arguments.index("-pidfile") + 1]).parent.exists():
                 os.kill(int(entry.name), signal.SIGKILL)
-
-
-def _arguments(pid: int) -> list[str]:
-    """A process's command line. Empty when it is gone or a zombie."""
-    try:
-        return Path(f"/proc/{pid}/cmdline").read_bytes().decode(errors="replace").split("\0")[:-1]
-    except OSError:
-        return []
 
 
 def _mine_or_free(fleet: Fleet, port: int) -> bool:
@@ -425,11 +408,3 @@ def _is_free(port: int) -> bool:
     except OSError:
         return False
     return True
-
-
-def _until(condition: Callable[[], bool], what: str, seconds: float = 30) -> None:
-    deadline = time.monotonic() + seconds
-    while not condition():
-        if time.monotonic() > deadline:
-            raise LabError(f"timed out after {seconds:.0f} s waiting for {what}")
-        time.sleep(0.05)

@@ -13,7 +13,7 @@ from swarm_cli.verbs import Commands, add_json, add_verb
 from swarm_client.api.answers import Json
 from swarm_client.api.client import Client, join_path
 from swarm_client.api.errors import ClientError
-from swarm_client.api.polling import ignore, poll
+from swarm_client.api.polling import ignore, poll_until
 from swarm_client.api.schema import Backups, DataWarning, Snapshot
 from swarm_client.operations import volume_restore
 from swarm_client.resources import backup_lists
@@ -203,10 +203,8 @@ def handover(client: Client, console: Console, node: str, wait: int) -> None:
 
     The playbook remove_node.yml runs this command.
     """
-    for _waited in poll(wait, 1):
-        if not (left := client.get(join_path("/swarm-agent/v1/handover", node))):
-            break
-    else:
+    path = join_path("/swarm-agent/v1/handover", node)
+    if left := poll_until(lambda: client.get(path), lambda names: not names, wait, 1):
         raise ClientError(f"too few other hosts have {', '.join(left)}; the cluster keeps trying to copy them")
     warnings: list[DataWarning] = client.get("/swarm-agent/v1/volume-warnings", node=node)
     in_folders = [it["Text"] for it in warnings if it.get("Backups")]

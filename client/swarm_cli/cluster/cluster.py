@@ -17,9 +17,9 @@ from swarm_client.api.objects import list_nodes
 from swarm_client.api.parts import image_of
 from swarm_client.api.schema import HistoryStep, RebalanceAnswer, Service
 from swarm_client.operations.diagnosis import ProblemList, read_advice, read_problems
-from swarm_client.resources.cluster import node_summary, read_membership, set_labels
+from swarm_client.resources.cluster import read_membership, set_labels
 from swarm_client.resources.ends import read_explanation
-from swarm_client.resources.typed_cluster import count_running_tasks
+from swarm_client.resources.typed_cluster import count_running_tasks, summarize_nodes
 from swarm_client.rules.words import format_count, format_stamp
 
 from . import quorum
@@ -131,7 +131,7 @@ def _show_state(client: Client, console: Console, swarm: dict[str, Any]) -> None
 def nodes_table(client: Client) -> TextTable:
     """All nodes, managers first."""
     table = TextTable("NODE", "ADDRESS", "STATE", "AVAILABILITY", "MANAGER", "AGENT", "LEVEL")
-    nodes = map(node_summary, list_nodes(client))
+    nodes = summarize_nodes(client)
     for node in sorted(nodes, key=lambda node: (not node["reachability"], node["hostname"])):
         role = "leader" if node["leader"] else node["reachability"]
         level = node["feature_level"] or ""

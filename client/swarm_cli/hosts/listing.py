@@ -7,16 +7,16 @@ from typing import Any
 
 from swarm_cli.output import Output
 from swarm_client.api.client import Client
-from swarm_client.api.objects import list_nodes
 from swarm_client.operations.absence import format_reboot_state, has_begun
-from swarm_client.resources.cluster import namesake_warnings, node_summary
+from swarm_client.resources.cluster import namesake_warnings
 from swarm_client.resources.routes import ROUTER_LABEL
+from swarm_client.resources.typed_cluster import summarize_nodes
 from swarm_client.transport import clusters
 
 
 def list_hosts(form: str, client: Client, output: Output) -> None:
     """List the hosts as a manager sees them."""
-    nodes = sorted(map(node_summary, list_nodes(client)), key=lambda node: node["hostname"])
+    nodes = sorted(summarize_nodes(client), key=lambda node: node["hostname"])
     if form == "json":
         output.json(nodes)
     else:

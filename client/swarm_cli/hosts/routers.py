@@ -12,7 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import NamedTuple
 
 from swarm_agent.model.routing.routes import HEALTH_PATH
-from swarm_client.api.polling import poll
+from swarm_client.api.polling import poll_until
 from swarm_client.rules.ssh_settings import has_ssh_proxy, read_ssh_settings
 
 from .server import Server
@@ -60,10 +60,7 @@ def ask_once(address: str, port: int, speaks_http: bool) -> str:
 
 
 def _ask(address: str, port: int) -> str:
-    for _waited in poll(_PATIENCE, 1):
-        if not (reason := ask_once(address, port, port == HTTP)):
-            break
-    return reason
+    return poll_until(lambda: ask_once(address, port, port == HTTP), lambda reason: not reason, _PATIENCE, 1)
 
 
 def ask(servers: Sequence[Server]) -> Answers:

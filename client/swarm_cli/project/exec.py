@@ -14,7 +14,7 @@ from swarm_cli.session import Session
 from swarm_client.api.answers import Json
 from swarm_client.api.client import Client
 from swarm_client.api.errors import ClientError
-from swarm_client.api.polling import poll
+from swarm_client.api.polling import poll_until
 from swarm_client.api.schema import Service, Task
 from swarm_client.resources.backup_jobs import Jobs
 from swarm_client.transport.streams import open_stream
@@ -107,9 +107,7 @@ def _request(options: argparse.Namespace) -> Json:
 
 
 def _exit_code(client: Client, id_: str) -> int | None:
-    for _waited in poll(GRACE, 0.1):
-        if not (found := client.get(f"/exec/{id_}/json"))["Running"]:
-            break
+    found = poll_until(lambda: client.get(f"/exec/{id_}/json"), lambda it: not it["Running"], GRACE, 0.1)
     return None if found["Running"] else found["ExitCode"]
 
 

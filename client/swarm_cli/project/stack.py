@@ -11,7 +11,7 @@ from swarm_cli.session import Session
 from swarm_client.api import caller
 from swarm_client.api.errors import ApiError, ClientError, Kind
 from swarm_client.api.objects import list_nodes, list_services, list_tasks
-from swarm_client.api.parts import hostname_of, node_state_of, replicas_of
+from swarm_client.api.parts import hostname_of, node_state_of, replicas_of, runs_globally
 from swarm_client.api.schema import Node, Service, Task
 from swarm_client.deploy.data.anonymous_volumes import list_anonymous_folders
 from swarm_client.deploy.data.writes import WRITES
@@ -139,10 +139,8 @@ class Stack:
 
     def label(self, service: Service, task: Task) -> str:
         """A replica's name, as in web.2. That of a global service has its host."""
-        is_global = any(mode.startswith("Global") for mode in service["Spec"]["Mode"])
-        return ".".join(
-            map(str, filter(None, [self.short(service), self.host(task) if is_global else task.get("Slot")]))
-        )
+        place = self.host(task) if runs_globally(service["Spec"]) else task.get("Slot")
+        return f"{self.short(service)}.{place}" if place else self.short(service)
 
     def require_level(self, verb: str) -> None:
         """Refuse a cluster of an older release."""

@@ -97,11 +97,6 @@ def select_last_tasks(tasks: list[Json], services: list[Json], nodes: list[Json]
     return [last[key] for key in sorted(last)]
 
 
-def list_tasks(exported: Json, spec: Json) -> list[Json]:
-    """Return the exported tasks of a service."""
-    return [task for task in exported.get("tasks") or [] if task["Service"] == spec["Name"]]
-
-
 def list_constraints(spec: Json) -> list[str]:
     """Return the spec's own list of placement constraints, or an empty one."""
     return read(spec, "TaskTemplate.Placement.Constraints") or []

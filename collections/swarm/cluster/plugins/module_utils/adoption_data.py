@@ -15,9 +15,15 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 from pathlib import PurePosixPath
 
-from .adoption import list_tasks
 from .swarm_client.api.answers import Json
-from .swarm_client.api.parts import constraints_of, container_of, labels_of, replicas_of, volume_options_of
+from .swarm_client.api.parts import (
+    constraints_of,
+    container_of,
+    labels_of,
+    replicas_of,
+    runs_globally,
+    volume_options_of,
+)
 from .swarm_client.api.schema import Driver, Mount, Node, ServiceSpec
 from .swarm_client.resources.constraints import meets_constraints
 from .swarm_client.rules.findings import Finding, Kind, Severity
@@ -69,7 +75,8 @@ class DataPlan:
 
 
 def list_own_tasks(export: Json, spec: ServiceSpec) -> list[Json]:
-    return list_tasks(export, {"Name": spec["Name"]})
+    """Return the exported tasks of a service."""
+    return [task for task in export.get("tasks") or [] if task["Service"] == spec["Name"]]
 
 
 def list_uses(export: Json, spec: ServiceSpec) -> Iterator[Use]:
@@ -82,7 +89,7 @@ def list_uses(export: Json, spec: ServiceSpec) -> Iterator[Use]:
     for mount in (it for it in _list_mounts(spec) if _holds_data(it) or _reads_data(it, written)):
         source = mount["Source"]
         has_one_writer = at_once == 1 or ".Task.Slot" in source or bool(mount.get("ReadOnly"))
-        is_per_node = _is_global(spec) or ".Node." in source
+        is_per_node = runs_globally(spec) or ".Node." in source
         can_be_managed = mount.get("Type") == "volume" and has_one_writer and not is_per_node
         for task in list_own_tasks(export, spec) or [{"Slot": 1, "Hostname": ""}]:
             yield Use(spec["Name"], _expand(source, spec, task), task["Hostname"], can_be_managed)
@@ -120,10 +127,6 @@ def _reads_data(mount: Mount, written: list[str]) -> bool:
     return path.is_absolute() and any(path.is_relative_to(it) for it in written if it != "/")
 
 
-def _is_global(spec: ServiceSpec) -> bool:
-    return any(mode.startswith("Global") for mode in spec.get("Mode") or ())
-
-
 def _holds_data(mount: Mount) -> bool:
     if not mount.get("Source"):
         return False
@@ -147,7 +150,7 @@ def plan_data(export: Json, spec: ServiceSpec, all_uses: list[Use], target: Targ
     for use in own:
         if finding := _check_copy(export, use, all_uses, target):
             plan.findings.append(finding)
-        if use.source in target.owners or not _is_present(use, target) or _is_global(spec):
+        if use.source in target.owners or not _is_present(use, target) or runs_globally(spec):
             continue
         sharing = [other for other in all_uses if other.source == use.source]
         homes = {other.host for other in sharing if other in own}

@@ -15,7 +15,7 @@ from dataclasses import dataclass, replace
 from .adoption import PIN
 from .adoption_data import Target, Use, list_own_tasks, list_uses, locate_use, plan_data
 from .swarm_client.api.answers import Json
-from .swarm_client.api.parts import constraints_of, labels_of, placement_of, replicas_of, restart_policy_of
+from .swarm_client.api.parts import constraints_of, labels_of, placement_of, replicas_of, restart_policy_of, runs_as_job
 from .swarm_client.api.schema import Node, ServiceMode, ServiceSpec
 from .swarm_client.rules.constraints import parse_constraints
 from .swarm_client.rules.findings import Finding, Kind, Severity
@@ -120,17 +120,13 @@ def _plan_service(
     if reason or replicas_of(spec) == 0:
         # An adoption also chooses the data for later tasks, so it still needs its consent.
         findings = [it if it.subject in data.adoptions else it.to_warning() for it in findings]
-    if _is_job(spec) and any(task["State"] == "running" for task in list_own_tasks(export, spec)):
+    if runs_as_job(spec) and any(task["State"] == "running" for task in list_own_tasks(export, spec)):
         fact = f"job {name} was running at the export, and the import does not continue it"
         findings.append(Finding(UNFINISHED, name, fact, "Wait for its end, and export again."))
     if not is_placeable:
         fact = f"no node meets the constraints of service {name}: {', '.join(constraints_of(declared))}"
         findings.append(Finding(PLACEMENT, name, fact, _MAP))
     return ServicePlan(declared, spec, data.adoptions, findings)
-
-
-def _is_job(spec: ServiceSpec) -> bool:
-    return any(mode.endswith("Job") for mode in spec.get("Mode") or ())
 
 
 def _list_endings(export: Json, spec: ServiceSpec) -> list[bool]:
@@ -144,7 +140,7 @@ def _explain_hold(spec: ServiceSpec, ended: list[bool], replicas: int | None) ->
     """Return why the service must not start, or ""."""
     if replicas == 0:
         return "you asked for 0 replicas"
-    if _is_job(spec):
+    if runs_as_job(spec):
         return "" if "swarm.job.cron" in labels_of(spec) else "an import does not run a job again"
     return "its tasks have ended" if ended and all(ended) else ""
 

@@ -13,12 +13,11 @@ from collections.abc import Callable, Sequence
 from . import autolock
 from .swarm_client.api.answers import Json
 from .swarm_client.api.client import Client
-from .swarm_client.api.errors import ClientError, Unreachable
-from .swarm_client.api.objects import list_nodes
-from .swarm_client.api.polling import poll
+from .swarm_client.api.errors import ClientError, Unreachable, convert_error
+from .swarm_client.api.polling import poll_until
 from .swarm_client.api.schema import QuorumReport
-from .swarm_client.resources.cluster import node_summary, read_membership
-from .swarm_client.resources.typed_cluster import update_node
+from .swarm_client.resources.cluster import read_membership
+from .swarm_client.resources.typed_cluster import summarize_nodes, update_node
 from .swarm_client.rules.remedies import Action, advise_verb
 
 PATH = "/swarm-agent/v1/quorum"
@@ -51,10 +50,8 @@ class Quorum:
             state = "old" if swarm.get("ControlAvailable") else swarm.get("LocalNodeState") or "inactive"
             report = {**bare, "State": state, "NodeID": swarm.get("NodeID") or ""}
         if report["State"] == "locked" and unlock_key and not self._check:
-            try:
+            with convert_error(autolock.UnlockError):
                 autolock.unlock(self._client, unlock_key.strip())
-            except autolock.UnlockError as error:
-                raise ClientError(str(error)) from None
             self.actions.append("unlocked this manager")
             return self.inspect(state_dir, "")
         return {**report, "Now": time.time()}
@@ -91,7 +88,7 @@ class Quorum:
         recovery = report.get("Recovery")
         if not recovery or recovery["Finished"]:
             return
-        wanted = [node for node in self._nodes() if node["id"] in recovery["Managers"]]
+        wanted = [node for node in summarize_nodes(self._client) if node["id"] in recovery["Managers"]]
         ready = {node["id"] for node in wanted if node["state"] == "ready"}
         self.actions += [f"promoted {it['hostname']}" for it in wanted if it["id"] in ready and it["role"] == "worker"]
         self.actions.append("finished the recovery")
@@ -110,13 +107,8 @@ class Quorum:
             )
         self._client.delete(PATH)
 
-    def _nodes(self) -> list[Json]:
-        return [node_summary(node) for node in list_nodes(self._client)]
-
     def _await(self, is_settled: Callable[[Json], bool]) -> list[Json]:
         """The nodes, once all are settled or the time is up."""
-        for _waited in poll(self._patience, POLL):
-            nodes = self._nodes()
-            if all(map(is_settled, nodes)):
-                break
-        return nodes
+        return poll_until(
+            lambda: summarize_nodes(self._client), lambda nodes: all(map(is_settled, nodes)), self._patience, POLL
+        )

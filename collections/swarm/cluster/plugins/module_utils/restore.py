@@ -20,7 +20,8 @@ from .swarm_client.api.client import Client
 from .swarm_client.api.errors import ApiError, ClientError, Unreachable
 from .swarm_client.api.objects import inspect_node, list_nodes
 from .swarm_client.api.reading import Access
-from .swarm_client.operations import restore_plan
+from .swarm_client.api.schema import OffsiteHealth
+from .swarm_client.operations import offsite, restore_plan
 from .swarm_client.operations.restore_plan import LABEL, PAUSED, RESUMED, Progress
 from .swarm_client.resources import volumes
 from .swarm_client.resources.backup_jobs import STATE, JobFailed, Jobs
@@ -28,9 +29,6 @@ from .swarm_client.resources.backup_lists import read_time
 from .swarm_client.resources.cluster import node_summary, read_labels, read_membership, set_labels
 from .swarm_client.rules.backup_choice import read_id
 from .swarm_client.rules.remedies import DISASTERS_PAGE, advise_verb
-
-OFFSITE = "/swarm-agent/v1/offsite"
-# restic's errors are worded for a running cluster, which has these things in secrets.
 
 
 @contextlib.contextmanager
@@ -94,7 +92,7 @@ class Restore:
             self._restore_state(plan)
         self._access.wait_until(self._is_ready, "the restored manager is not ready")
         if plan["is_copy"]:  # the address or the keys may be newer than the state
-            self._client.post(OFFSITE, {"Repository": self._params["repository"], "Keys": self._params["keys"]})
+            self._client.post(offsite.PATH, {"Repository": self._params["repository"], "Keys": self._params["keys"]})
         return {"changed": progress is None, "lost": self._lost(plan)}
 
     def finished(self) -> Json:
@@ -173,8 +171,8 @@ class Restore:
 
     def _resume_backups(self) -> list[str]:
         """The new state must be safe before the restore counts as done. The volumes' data is in the repository."""
-        if repository := self._client.get(OFFSITE)["Repository"]:
-            self._client.post(f"{OFFSITE}/sync", {"Resume": True})
+        if repository := offsite.read_status(self._client)["Repository"]:
+            offsite.start_sync(self._client, resume=True)
             self._await_copy()
         else:
             self._back_up_state()
@@ -185,8 +183,8 @@ class Restore:
         )
 
     def _await_copy(self) -> None:
-        def of_state() -> Json:
-            return dict(self._client.get(OFFSITE)["Copies"][0])
+        def of_state() -> OffsiteHealth:
+            return offsite.read_status(self._client)["Copies"][0]
 
         self._access.wait_until(
             lambda: (not of_state()["Busy"], "it is busy"), "the state's off-site copy has not finished"
@@ -211,6 +209,6 @@ class Restore:
                     begun += self._client.post(f"{volumes.PATH}/{name}/backups", {})["Volumes"]
             except ApiError as error:
                 lines.append(f"Volume {name} has no new backup yet ({error.reason}); see {advise_verb('volume ls')}.")
-        return [f"A new backup of {', '.join(begun)} has begun; {advise_verb('volume ls')} shows it."] * bool(
-            begun
-        ) + lines
+        if begun:
+            lines.insert(0, f"A new backup of {', '.join(begun)} has begun; {advise_verb('volume ls')} shows it.")
+        return lines

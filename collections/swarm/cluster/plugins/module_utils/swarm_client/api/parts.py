@@ -90,3 +90,11 @@ def answer_check_of(service: Service | None) -> AnswerCheck:
 
 def constraints_of(spec: ServiceSpec | None) -> list[str]:
     return placement_of(spec).get("Constraints") or []
+
+
+def runs_as_job(spec: ServiceSpec) -> bool:
+    return any(mode.endswith("Job") for mode in spec.get("Mode") or ())
+
+
+def runs_globally(spec: ServiceSpec) -> bool:
+    return any(mode.startswith("Global") for mode in spec.get("Mode") or ())

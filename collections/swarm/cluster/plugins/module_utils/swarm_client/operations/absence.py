@@ -14,14 +14,14 @@ from ..api.answers import Json
 from ..api.client import Client
 from ..api.errors import ApiError, ClientError
 from ..api.objects import list_nodes, list_services, list_tasks
-from ..api.parts import labels_of
+from ..api.parts import labels_of, runs_as_job
 from ..api.polling import poll, retry_request
 from ..api.schema import LossFinding, NodeSpec
 from ..deploy.data.anonymous_volumes import list_anonymous_folders
 from ..resources.cluster import find_node, node_summary
 from ..resources.health import problems, short_by_drains
 from ..resources.routes import ROUTER_LABEL, describe_router_problem, read_routers, read_routes
-from ..resources.typed_cluster import update_node
+from ..resources.typed_cluster import summarize_nodes, update_node
 from ..resources.volumes import list_managed_volumes
 from ..rules import levels
 from ..rules.remedies import Action, advise_verb
@@ -66,8 +66,8 @@ def find_lost_folders(client: Client, node_id: str) -> Iterator[LossFinding]:
     tasks = list_tasks(client, filters={"node": {node_id: True}})
     running = {task.get("ServiceID"): task for task in tasks if task["Status"]["State"] == "running"}
     for service in list_services(client) if running else ():
-        is_job = any(mode.endswith("Job") for mode in service["Spec"].get("Mode") or ())
-        if service["ID"] not in running or is_job or labels_of(service).get("swarm.volumes") == "local":
+        is_local = labels_of(service).get("swarm.volumes") == "local"
+        if service["ID"] not in running or runs_as_job(service["Spec"]) or is_local:
             continue
         try:
             folders = list_anonymous_folders(client, service, running[service["ID"]])
@@ -117,7 +117,7 @@ class Absence:
     def check(self, accepted: Collection[str]) -> schema.Absence:
         """Check that the node may reboot now, and return the status of its absence."""
         node = self.read_node()
-        for other in map(node_summary, list_nodes(self._client)):
+        for other in summarize_nodes(self._client):
             if has_begun(other) and other["id"] != self._id:
                 raise ClientError(f"the reboot of {other['hostname']} has not ended; reboot that host first")
         if not has_begun(node):
@@ -219,7 +219,7 @@ class Absence:
         tasks = list_tasks(self._client, filters={"node": {self._id: True}}) if not found else []
         if any(task.get("ServiceID") and task["Status"]["State"] == "running" for task in tasks):
             found += [*answer["Remaining"].values()] or ["tasks still run there"]
-        nodes = [node_summary(node) for node in list_nodes(self._client)]
+        nodes = summarize_nodes(self._client)
         if answer["Floating"] and any(map(_can_take_address, nodes)):
             found.append(f"it still holds {answer['Floating']}; see `journalctl -u swarm-address` on the routers")
         if any(ROUTER_LABEL in node["labels"] for node in nodes if node["id"] == self._id):

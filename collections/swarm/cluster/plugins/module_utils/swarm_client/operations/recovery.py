@@ -23,7 +23,7 @@ from ..resources import image_copies, volume_changes, volumes
 from ..resources.backup_jobs import STATE, Backup, Jobs
 from ..resources.cluster import find_node, node_summary, read_labels, service_summary
 from ..resources.previews import omit_preview_volumes
-from ..resources.typed_cluster import update_node, update_service
+from ..resources.typed_cluster import summarize_nodes, update_node, update_service
 from ..resources.volumes import make_volume_path, read_backups
 from ..rules import levels
 from ..rules.remedies import Action, advise_verb
@@ -105,11 +105,8 @@ class Recovery:
 
     # --- reading -----------------------------------------------------------------------------------------------------
 
-    def _list_nodes(self) -> list[Json]:
-        return [node_summary(node) for node in list_nodes(self._client)]
-
     def _list_living_nodes(self) -> list[Json]:
-        return [node for node in self._list_nodes() if not is_lost(node) and node["id"] not in self._ids]
+        return [node for node in summarize_nodes(self._client) if not is_lost(node) and node["id"] not in self._ids]
 
     def _find_successor(self, lost: Json) -> Json | None:
         others = [node for node in list_nodes(self._client) if node["ID"] not in self._ids]
@@ -127,10 +124,10 @@ class Recovery:
         A removed node has no role, and is skipped if it owns no volume."""
         if strangers := sorted(self._successors.keys() - set(self._ids)):
             raise ClientError(f"{', '.join(strangers)} has a successor, but is not among the lost nodes")
-        if named := [node for node in self._list_nodes() if node["hostname"] in self._ids]:
+        if named := [node for node in summarize_nodes(self._client) if node["hostname"] in self._ids]:
             raise ClientError(f"{named[0]['hostname']} is a hostname, which may be ambiguous; give the node's id")
         for _waited in poll(self._patience, POLL):
-            listed = {node["id"]: node for node in self._list_nodes() if node["id"] in self._ids}
+            listed = {node["id"]: node for node in summarize_nodes(self._client) if node["id"] in self._ids}
             if all(map(is_lost, listed.values())):
                 break
         else:

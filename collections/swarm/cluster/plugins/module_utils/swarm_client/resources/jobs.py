@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from ..api.client import Client, join_path
 from ..api.errors import ClientError
-from ..api.parts import labels_of
+from ..api.parts import labels_of, runs_as_job
 from ..api.polling import FOREVER, Tell, ignore, poll, read_patiently
 from ..api.schema import JobRuns, ListedRun, Service
 from ..rules import levels
@@ -17,8 +17,7 @@ _JOBS = "/swarm-agent/v1/jobs"
 
 def is_job(service: Service) -> bool:
     """Return whether a service is a job with recorded runs. The job of a one-off command is not."""
-    is_command = "swarm.run.of" in labels_of(service)
-    return not is_command and any(mode.endswith("Job") for mode in service["Spec"]["Mode"])
+    return "swarm.run.of" not in labels_of(service) and runs_as_job(service["Spec"])
 
 
 def is_scheduled(service: Service) -> bool:

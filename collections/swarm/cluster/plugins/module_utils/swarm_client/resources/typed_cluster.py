@@ -5,7 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, cast
 
+from ..api.answers import Json
 from ..api.client import Client
+from ..api.objects import list_nodes
 from ..api.schema import NodeSpec, Service, ServiceSpec
 from . import cluster
 
@@ -20,3 +22,7 @@ def update_service(client: Client, name: str, change: Callable[[ServiceSpec], Se
 
 def count_running_tasks(client: Client, services: list[Service]) -> list[int]:
     return cluster.count_running_tasks(client, cast(Any, services))
+
+
+def summarize_nodes(client: Client) -> list[Json]:
+    return [cluster.node_summary(node) for node in list_nodes(client)]

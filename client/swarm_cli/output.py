@@ -83,10 +83,7 @@ class Output:
 
     def table(self, titles: Sequence[str], rows: Iterable[Sequence[object]]) -> None:
         """Print columns without lines, as the docker CLI does."""
-        table = TextTable(*titles)
-        for row in rows:
-            table.add_row(*row)
-        self.line(str(table))
+        self.line(str(TextTable(*titles, rows=rows)))
 
     def json(self, value: object) -> None:
         """Print a value for programs."""

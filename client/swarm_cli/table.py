@@ -6,6 +6,7 @@ A row is one line, however narrow the terminal is. So no name is cut off, and `g
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable
 
 from swarm_client.rules.patterns import COLOURS
 
@@ -20,8 +21,10 @@ def harmless(text: str) -> str:
 class TextTable:
     """`str(table)` is its text. Without titles it has no head."""
 
-    def __init__(self, *titles: str) -> None:
+    def __init__(self, *titles: str, rows: Iterable[Iterable[object]] = ()) -> None:
         self._rows = [list(titles)] if titles else []
+        for row in rows:
+            self.add_row(*row)
 
     def add_row(self, *cells: object) -> None:
         """Add a row with one cell for each column."""

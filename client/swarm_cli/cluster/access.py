@@ -5,7 +5,6 @@ from __future__ import annotations
 import sys
 import time
 from collections.abc import Callable
-from pathlib import Path
 
 from rich.console import Console
 
@@ -20,7 +19,7 @@ from swarm_client.operations import access
 from swarm_client.operations.access import KeyChange
 from swarm_client.rules.typed_times import parse_expiry
 
-from .console import console_for
+from .console import console_for, read_input
 
 SSH_PORT = 22
 
@@ -135,7 +134,7 @@ def _public_key(file: str) -> str:
     from swarm_agent.pki.ssh_keys import read_public_key  # its library would slow down every other command
 
     with convert_error(OSError, "--key: cannot read the file"):  # without the name, which may be a key
-        data = sys.stdin.buffer.read() if file == "-" else Path(file).read_bytes()
+        data = read_input(file)
     with convert_error(ValueError, f"--key {file}"):
         return read_public_key(data.decode("utf-8-sig", errors="replace"))
 

@@ -235,10 +235,8 @@ def rebalance(client: Client, console: Console, service: str, dry_run: bool, aut
     answer: RebalanceAnswer = client.post("/swarm-agent/v1/rebalance", {"Service": service, "DryRun": dry_run})
     moves = answer["Moves"]
     if moves:
-        table = TextTable("SERVICE", "SLOT", "FROM", "TO", "REASON")
-        for move in moves:
-            table.add_row(move["Service"], str(move["Slot"]), move["Source"], move["Target"], move["Reason"])
-        console.print(table)
+        rows = [(it["Service"], it["Slot"], it["Source"], it["Target"], it["Reason"]) for it in moves]
+        console.print(TextTable("SERVICE", "SLOT", "FROM", "TO", "REASON", rows=rows))
         console.print("TO is a forecast: the scheduler may choose another node that fits as well")
     one = len(moves) == 1
     word = "would be moved" if dry_run else "is being moved" if one else "are being moved, one at a time per service"

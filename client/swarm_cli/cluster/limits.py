@@ -36,8 +36,5 @@ def limits(client: Client, console: Console, name: str | None, number: str | Non
     rows = [(known, limit.under(labels), limit.most) for known, limit in _BY_NAME.items() if name in (None, known)]
     if as_json:
         console.print_json(data=[dict(zip(("Name", "Limit", "Default"), row, strict=True)) for row in rows])
-        return
-    table = TextTable("NAME", "LIMIT", "DEFAULT")
-    for row in rows:
-        table.add_row(*map(str, row))
-    console.print(table)
+    else:
+        console.print(TextTable("NAME", "LIMIT", "DEFAULT", rows=rows))

@@ -179,10 +179,8 @@ def dns(client: Client, console: Console, name: str, type: str) -> None:
     records = [record for one in names for record in ask(one, kind, port)]
     if not records:
         raise ClientError(f"no {kind} record of {name} on this host's networks")
-    table = TextTable("NAME", "TYPE", "TTL", "DATA")
-    for one in records:
-        table.add_row(str(one.rname).rstrip("."), QTYPE[one.rtype], str(one.ttl), str(one.rdata))
-    console.print(table)
+    rows = [(str(it.rname).rstrip("."), QTYPE[it.rtype], it.ttl, it.rdata) for it in records]
+    console.print(TextTable("NAME", "TYPE", "TTL", "DATA", rows=rows))
 
 
 def questions(client: Client, text: str, kind: str) -> tuple[list[str], str]:

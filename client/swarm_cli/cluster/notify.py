@@ -6,8 +6,6 @@ import base64
 import contextlib
 import re
 import secrets
-import sys
-from pathlib import Path
 
 from rich.console import Console
 
@@ -20,6 +18,8 @@ from swarm_client.api.errors import ClientError, convert_error
 from swarm_client.resources.cluster import read_labels, set_labels
 from swarm_client.resources.volumes import require_release
 from swarm_client.rules import levels
+
+from .console import read_input
 
 PATH = "/swarm-agent/v1/notifications"
 _OWN_SECRET = re.compile(r"notify-[0-9a-f]{12}")
@@ -47,7 +47,7 @@ def set_addresses(client: Client, console: Console, file: str, after: str | None
     heartbeat=https://monitor.example.com/ping/TOKEN
     """
     with convert_error(OSError, "cannot read the file with the addresses"):  # without the name, which may be an address
-        data = sys.stdin.buffer.read() if file == "-" else Path(file).read_bytes()
+        data = read_input(file)
     with convert_error(ValueError, file):
         addresses = read_addresses(data.decode(errors="replace"))
     labels = {label: text for label, text in ((AFTER, after), (NAME, name)) if text is not None}
@@ -91,10 +91,9 @@ def send_test(client: Client, console: Console) -> None:
 
 def list_receivers(client: Client, console: Console, as_json: bool) -> None:
     """List each receiver with its open problems and its last error. The addresses stay secret."""
-    receivers, table = client.get(PATH), TextTable("RECEIVER", "OPEN", "ERROR")
-    for one in receivers:
-        table.add_row(one["Name"], str(one["Open"]), one["Error"])
+    receivers = client.get(PATH)
     if as_json:
         console.print_json(data=receivers)
     else:
-        console.print(table if receivers else "notifications are off")
+        rows = [(it["Name"], it["Open"], it["Error"]) for it in receivers]
+        console.print(TextTable("RECEIVER", "OPEN", "ERROR", rows=rows) if receivers else "notifications are off")

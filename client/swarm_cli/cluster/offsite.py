@@ -11,7 +11,6 @@ import argparse
 import json
 import os
 import secrets
-import sys
 from pathlib import Path
 
 from rich.console import Console
@@ -28,6 +27,7 @@ from swarm_client.operations import offsite
 from swarm_client.rules.remedies import DISASTERS_PAGE
 from swarm_client.rules.words import format_stamp
 
+from .console import read_input
 from .volume_text import age
 
 
@@ -99,15 +99,10 @@ def set_repository(
 def _text_of(name: str) -> str:
     if not name:
         raise ClientError("the name of the keys file is empty")
+    with convert_error(OSError, f"cannot read {name}"):
+        content = read_input(name, MAX_SECRET + 1)
     try:
-        if name == "-":
-            content = sys.stdin.buffer.read(MAX_SECRET + 1)
-        else:
-            with Path(name).open("rb") as file:
-                content = file.read(MAX_SECRET + 1)
         text = content.decode()
-    except OSError as error:
-        raise ClientError(f"cannot read {name}: {error.strerror}") from None
     except UnicodeDecodeError:
         raise ClientError(f"{name} is not text") from None
     if not text.strip() or len(content) > MAX_SECRET:

@@ -102,10 +102,8 @@ def _describe(certificate: CertificateStatus) -> str:
 
 
 def _router_table(found: list[RouterStatus]) -> TextTable:
-    table = TextTable("ROUTER", "ADDRESS", "STATE", "HAPROXY", "ERROR")
-    for router in found:
-        table.add_row(router.hostname, router.addr, router.state, router.version, router.error)
-    return table
+    rows = [(it.hostname, it.addr, it.state, it.version, it.error) for it in found]
+    return TextTable("ROUTER", "ADDRESS", "STATE", "HAPROXY", "ERROR", rows=rows)
 
 
 def renew(client: Client, console: Console, name: str, timeout: int) -> None:

@@ -32,6 +32,8 @@ from swarm_client.resources.blobs import users_of
 from swarm_client.resources.cluster import read_labels
 from swarm_client.resources.volumes import list_managed_volumes
 
+from .console import read_input
+
 _NAMING = ("secret", "password", "keys", "certificate", "basic_auth")  # how the labels end that name secrets
 _IN_PROJECT = "a deployment created this secret; change or remove it in the project, and deploy"
 
@@ -72,12 +74,8 @@ def _stack_of(secret: Blob) -> str:
 
 
 def _read(name: str, file: str) -> bytes:
-    most = limits.SECRET_DATA.most + 1
     try:
-        if file == "-":
-            return _ask(name) if sys.stdin.isatty() else sys.stdin.buffer.read(most)
-        with open(file, "rb") as opened:
-            return opened.read(most)
+        return _ask(name) if file == "-" and sys.stdin.isatty() else read_input(file, limits.SECRET_DATA.most + 1)
     except EOFError:
         return b""
     except OSError as error:  # the argument may be the value, so the message leaves it out

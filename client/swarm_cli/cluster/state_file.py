@@ -97,15 +97,10 @@ def restore(
 
 def inspect(path: Path, secret: bytes) -> tuple[ArchiveHead, Store]:
     """Decrypt and decode a whole file. Returns its header and its objects. Raises ClientError."""
-    try:
-        with path.open("rb") as file:
-            head, parts = read(file, secret)
-            store = Store()
-            store.install(store.load(parts))
-    except OSError as error:
-        raise ClientError(f"{path}: {error.strerror}") from None
-    except (ArchiveError, SnapshotError) as error:
-        raise ClientError(f"{path}: {error}") from None
+    with convert_error((OSError, ArchiveError, SnapshotError), str(path)), path.open("rb") as file:
+        head, parts = read(file, secret)
+        store = Store()
+        store.install(store.load(parts))
     return head, store
 
 

@@ -106,10 +106,10 @@ def list_tokens(client: Client, console: Console, as_json: bool) -> None:
     if as_json:
         console.print_json(data=[{key: it[key] for key in it if key != "Hash"} for it in client.get(TOKENS)])
         return
-    table = TextTable("NAME", "ROLE", "CREATED", "EXPIRES")
-    for token in client.get(TOKENS):
-        table.add_row(token["Name"], token["Role"], token["CreatedAt"][:10], token.get("ExpiresAt", "never")[:10])
-    console.print(table)
+    rows = [
+        (it["Name"], it["Role"], it["CreatedAt"][:10], it.get("ExpiresAt", "never")[:10]) for it in client.get(TOKENS)
+    ]
+    console.print(TextTable("NAME", "ROLE", "CREATED", "EXPIRES", rows=rows))
 
 
 def remove_token(client: Client, name: str, yes: bool) -> None:

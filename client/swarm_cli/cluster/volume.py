@@ -119,10 +119,10 @@ def inspect(client: Client, console: Console, name: str, as_json: bool) -> None:
     if as_json:
         console.print(json.dumps(answer, indent=2, ensure_ascii=False))
         return
-    it, table = msgspec.convert(answer, VolumeInfo), TextTable()
+    it = msgspec.convert(answer, VolumeInfo)
     last = it.last_move
     outcome = f"{last.source} to {last.target}, {_time(last.ended_at)}: {last.error or 'done'}" if last else ""
-    for title, text in (
+    facts = (
         ("Name", it.name),
         ("State", _state(it)),
         ("Problem", it.problem),
@@ -138,10 +138,8 @@ def inspect(client: Client, console: Console, name: str, as_json: bool) -> None:
         ("Backup warning", it.backup_warning),
         *volume_safety.details(it),
         ("Before a move", it.move_warning),
-    ):
-        if text:
-            table.add_row(f"{title}:", text)
-    console.print(table)
+    )
+    console.print(TextTable(rows=[(f"{title}:", text) for title, text in facts if text]))
     if it.copies:
         console.print()
         console.print(_copies(it))

@@ -107,7 +107,9 @@ class ApiError(ClientError):
 
 
 @contextlib.contextmanager
-def convert_error(kind: type[Exception], subject: str = "", remedy: str = "") -> Iterator[None]:
+def convert_error(
+    kind: type[Exception] | tuple[type[Exception], ...], subject: str = "", remedy: str = ""
+) -> Iterator[None]:
     """Raise the block's error as a ClientError "SUBJECT: REASON". The reason omits a file's name, which may be a
     misplaced secret."""
     try:

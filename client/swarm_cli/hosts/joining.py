@@ -243,13 +243,9 @@ def enter(
                 "`hostnamectl set-hostname NAME`. To replace a dead host, use `swarm host replace`."
             )
         variables = {**entry_of(given, server, login), **(own or {})}
-        try:
+        advice = f"Add {server} to the group {server.group} yourself, and run the same command again."
+        with operation.explain_failed_edit(advice):
             text = inventory.with_host(text, server.group, name, variables)
-        except ValueError as error:
-            raise ClientError(
-                f"cannot edit {operation.cluster.inventory}: {error}. Add {server} to the group {server.group} "
-                "yourself, and run the same command again."
-            ) from None
         operation.reached[name] = login
         servers.append(replace(server, name=name, user=str(variables.get("ansible_user", server.user))))
         named.append(servers[-1])

@@ -101,8 +101,5 @@ def listed_as(servers: list[Server], name: str) -> Server | None:
 
 def strike(operation: Operation, name: str) -> None:
     """Remove a host from the inventory. Raises ClientError."""
-    path = operation.cluster.inventory
-    try:
-        clusters.write_file(path, inventory.without_host(operation.text(), name))
-    except ValueError as error:
-        raise ClientError(f"cannot edit {path}: {error}. Remove {name} there, or it will be added again.") from None
+    with operation.explain_failed_edit(f"Remove {name} there, or it will be added again."):
+        clusters.write_file(operation.cluster.inventory, inventory.without_host(operation.text(), name))

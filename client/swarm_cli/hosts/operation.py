@@ -138,6 +138,14 @@ class Operation:
         with convert_error(OSError, f"cannot read {self.cluster.inventory}"):
             return self.cluster.inventory.read_text(encoding="utf-8")
 
+    @contextlib.contextmanager
+    def explain_failed_edit(self, advice: str) -> Iterator[None]:
+        """Turn the ValueError of an edit of the inventory into an error that says how to make it by hand."""
+        try:
+            yield
+        except ValueError as error:
+            raise ClientError(f"cannot edit {self.cluster.inventory}: {error}. {advice}") from None
+
     def remember(self, servers: Sequence[Server]) -> None:
         """Tell the other verbs where the managers are."""
         managers = sorted((it for it in servers if it.is_manager), key=lambda it: it.name in self._down)

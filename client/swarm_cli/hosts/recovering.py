@@ -104,13 +104,9 @@ def _list_as_manager(operation: Operation, server: Server) -> None:
     if server.is_manager:
         return
     joining.grant_access(operation, [dataclasses.replace(server, is_manager=True)])
-    path = operation.cluster.inventory
-    try:
-        clusters.write_file(path, inventory.moved(operation.text(), server.name, "workers", "managers"))
-    except ValueError as error:
-        raise ClientError(
-            f"cannot edit {path}: {error}. Move {server.name} to the group managers, and run the same command again."
-        ) from None
+    with operation.explain_failed_edit(f"Move {server.name} to the group managers, and run the same command again."):
+        text = inventory.moved(operation.text(), server.name, "workers", "managers")
+    clusters.write_file(operation.cluster.inventory, text)
     operation.output.line(f"{server.name} is now among the managers of the inventory.")
 
 

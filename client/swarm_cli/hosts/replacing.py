@@ -200,16 +200,12 @@ def _enter(
     login, path = operation.reached.pop(new.name), operation.cluster.inventory
     name = inventory_name(login.hostname)
     variables: Mapping[str, str | int | bool] = joining.entry_of(typed, new, login)
-    try:
+    with operation.explain_failed_edit(f"Add {new} to the group {new.group} yourself, and run the same command again."):
         if old:
             text = inventory.with_successor(operation.text(), old.name, name, variables)
         else:
             router = {"swarm_router": was["router"]} if was["router"] != new.is_router else {}
             text = inventory.with_host(operation.text(), new.group, name, {**variables, **router})
-    except ValueError as error:
-        raise ClientError(
-            f"cannot edit {path}: {error}. Add {new} to the group {new.group} yourself, and run the same command again."
-        ) from None
     clusters.write_file(path, text)
     servers = operation.servers()
     [entered] = (server for server in servers if server.name == name)

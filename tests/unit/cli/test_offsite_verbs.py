@@ -1,11 +1,15 @@
 """`swarm offsite` on a laptop: its exit code, and the program that its advice names."""
 
 import argparse
+import sys
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
 from swarm_cli import cluster_verbs
+from swarm_cli.cluster import offsite
+from swarm_cli.cluster.console import console_for
 from swarm_client.api.client import Client
 from swarm_client.api.errors import ClientError
 
@@ -40,3 +44,27 @@ def test_an_empty_file_name_is_refused(swarm, capsys):
     with pytest.raises(SystemExit):
         swarm("set", "s3:https://s3.example.com/backups", "--keys-file", "keys", "--password-file", "")
     assert "argument --password-file:" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("answer", "verdict"),
+    [({}, "were not tested"), ({"Rights": {"Protection": "protected", "Summary": "locked"}}, "is protected")],
+)
+def test_set_sends_the_files_and_says_what_the_keys_can_do(tmp_path, capsys, answer, verdict):
+    copies = [{"Volume": "_state", "State": "ok", "Busy": False}]
+    status = {"Repository": "s3:https://s3.example.com/b", "Paused": False, "PasswordSecret": "p", "Copies": copies}
+    client = Mock(find=lambda _path: status, post=Mock(return_value={"Changed": True, **answer}))
+    keys, password = tmp_path / "keys", tmp_path / "password"
+    keys.write_text("KEY=1\n")
+    password.write_text("word\n")
+    offsite.set_repository(client, console_for(sys.stdout), status["Repository"], str(keys), password, yes=False)
+    assert client.post.call_args.args[1].items() >= {"Keys": "KEY=1\n", "Password": "word\n"}.items()
+    said = capsys.readouterr().out
+    assert verdict in said and "cluster state" in said and "up to date" in said
+
+
+@pytest.mark.parametrize("content", [b" \n", b"\xff", b"x" * (offsite.MAX_SECRET + 1)], ids=["empty", "binary", "long"])
+def test_a_wrong_keys_file_is_refused_before_any_request(tmp_path, content):
+    (tmp_path / "keys").write_bytes(content)
+    with pytest.raises(ClientError, match="text"):
+        offsite.set_repository(None, None, "s3:https://s3.example.com/b", str(tmp_path / "keys"), None, yes=True)

@@ -32,7 +32,7 @@ class SwarmModule(AnsibleModule):
     def __init__(self, *arguments: Any, **options: Any) -> None:
         self.hidden: set[str] = set()
         self._is_validating = True
-        super().__init__(*arguments, supports_check_mode=True, **options)
+        super().__init__(*arguments, **{"supports_check_mode": True, **options})
         self._is_validating = False
 
     def _load_params(self) -> None:

@@ -75,6 +75,9 @@ def choose_deployment(state: State, number: int | None) -> Entry:
         restored = entry.restores if 0 < entry.restores < entry.number else 0
         return find_version(entries[restored]) if restored in entries else restored or entry.number
 
+    last = state.history[-1] if state.history else Entry()
+    if last.result in ("running", "interrupted") and entries.get(last.restores, Entry()).kept:
+        return entries[last.restores]
     if kept and state.services:
         older = [it for it in kept if it.number < find_version(kept[-1])]
         attempts = [it for it in state.history if it.number > kept[-1].number]

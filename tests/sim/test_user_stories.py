@@ -10,7 +10,17 @@ from swarm_client.deploy.rollout.site import SiteCheck
 from tests.sim.users import programs, user
 from tests.sim.users.project import Flaw, Project, Version
 from tests.sim.users.search import check
-from tests.sim.users.steps import DeclareService, Deploy, Down, FollowAdvice, Repeat, Restore, RollBack, RollBackService
+from tests.sim.users.steps import (
+    DeclareService,
+    Deploy,
+    Down,
+    FollowAdvice,
+    RemoveWeb,
+    Repeat,
+    Restore,
+    RollBack,
+    RollBackService,
+)
 from tests.sim.users.wire import Fault, Strike
 
 BEHIND_PROXY = Project(proxy=True, healthcheck=True, visitors=True)
@@ -281,3 +291,17 @@ def test_the_way_forward_keeps_what_the_failed_service_depends_on():
     steps = Deploy(), Deploy(flaw=Flaw.DROP, fault=Fault(Strike.KILL, 1, writes=True))
     *_, release = check(Project(proxy=True, migration=True), *steps, Deploy(flaw=Flaw.OLD_NAME, renames="web"))
     assert "does not exist" not in release.error
+
+
+def test_a_rollback_without_a_number_finishes_an_interrupted_one_with_a_number():
+    interrupted = RollBack(words="1", fault=Fault(Strike.CTRL_C, 4, writes=True))
+    *_, first, retry = check(Project(worker=True), Deploy(), Deploy(), Deploy(), interrupted, RollBack())
+    assert first.code and "runs deployment 1" in retry.text
+
+
+@pytest.mark.parametrize("by_module", [True, False])
+def test_a_proxy_gets_new_tasks_after_its_backend_has_come_back_alone(by_module):
+    steps = Deploy(), RemoveWeb(by_module=by_module), Deploy(only="web"), Deploy(), Repeat()
+    _, _, alone, whole, again = check(Project(proxy=True), *steps)
+    assert "`swarm restart -p shop front`" in alone.text and "new address" in whole.text
+    assert "shop_front" not in again.text

@@ -110,7 +110,7 @@ class StackRules:
         self._has_warned = False  # the last success asked the user to check the site
         self._was_calm = False  # the status had no problems before the last command
         self._has_returned = False  # the last command was a failed release that has gone back from there
-        self._unfinished_target = 0  # the deployment that a rollback without a number has not finished restoring
+        self._unfinished_target = 0  # the deployment that a rollback has not finished restoring
         self._unjudged = {}  # what an interrupted release has left, and no deployment of some services has replaced
 
     def judge_any(self, act, may_wait):
@@ -127,6 +127,8 @@ class StackRules:
             require(after.runs(wanted), 1, "exit code 0, but the wanted version does not run", after.running)
             if is_whole:
                 require(after.declared == wanted, 1, "exit code 0, but other services remain", after.declared)
+                if version.is_good and act.is_undisturbed:
+                    require("/" in after.pages, 1, "exit code 0 for a good release, but its site is down")
             self._judge_pages(act)
         elif act.is_undisturbed:
             # Only some services of a broken stack may be refused, or fail because of the others.
@@ -205,7 +207,8 @@ class StackRules:
         self._note_ending(act)
         if entry is not None:
             self._unjudged = {}
-            if entry.result != "succeeded" and number is None and entry.restores != max(self._good, default=0):
+            is_meant = entry.result != "failed" or number is None  # else the user may want to undo it
+            if entry.result != "succeeded" and is_meant and entry.restores != max(self._good, default=0):
                 self._unfinished_target = entry.restores
 
     def may_refuse_rollback(self, act, number):

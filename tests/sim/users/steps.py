@@ -139,6 +139,10 @@ class RollBack(Command):
     WEIGHT = 4
     words: str = ""
 
+    @classmethod
+    def draw(cls, rng):
+        return cls(words=rng.choice(["", "", "", "1"]))
+
     async def execute(self, user):
         act = await user.act(user.terminal.type(f"rollback --yes --timeout {TIMEOUT} {self.words}", self.fault))
         user.rules.judge_rollback(act, self.number)
@@ -240,6 +244,23 @@ class Down(Command):
         )
         has_data = [VOLUME in host.disk.data for host in user.cluster.hosts.values()]
         require(any(has_data) or not any(had_data), 8, "down has deleted data")
+        user.rules.note_removal(act)
+
+
+@step
+class RemoveWeb(Command):
+    """Take one service down. The proxy keeps running."""
+
+    WEIGHT = 1
+
+    async def execute(self, user):
+        name = next((name for name, code in look(user.cluster).declared.items() if code.program == "web"), None)
+        if name is None:
+            return
+        options = {"name": f"{STACK}_{name}", "state": "absent", "wait_timeout": TIMEOUT}
+        line = f"down -p {STACK} --yes --timeout {TIMEOUT} {name}"
+        act = await user.act(self.choose(user, line, "swarm_service", **options))
+        require(act.result.code or name not in act.after.declared, 1, "exit code 0, but the service remains")
         user.rules.note_removal(act)
 
 

@@ -21,13 +21,14 @@ def may_restart(state: State, service: Service) -> bool:
 
 
 def has_old_address(state: State, service: Service, backends: Iterable[str]) -> bool:
-    """Return whether one of these services comes back now, or an unfinished deployment has created it after a task."""
+    """Return whether one of these services comes back now, or has since the last whole deployment."""
     starts = [task["CreatedAt"] for task in state.running_tasks if task["ServiceID"] == service["ID"]]
-    attempts = history.list_since_success(state.history)
+    whole = history.find_last_success([it for it in state.history if it.result != "removed" and not it.is_partial])
+    later = [entry.created_at for entry in state.history if entry.number > whole.number]
 
     def is_recreated(short: str) -> bool:
         if (backend := state.find_service(short)) is None:
-            return bool(attempts) or state.to_full_name(short) in state.departed
-        return bool(attempts) and backend["CreatedAt"] > max(attempts[0].created_at, min(starts))
+            return bool(history.list_since_success(state.history)) or state.to_full_name(short) in state.departed
+        return bool(later) and backend["CreatedAt"] > max(later[0], min(starts))
 
     return bool(starts) and may_restart(state, service) and any(map(is_recreated, backends))

@@ -23,6 +23,7 @@ from ..desired import Desired, Step
 from ..graphs import collect_reachable
 from ..progress import FAILED, judge_outcome
 from ..state import FILES, State, list_mounts
+from .proxies import has_old_address
 
 PARTIAL = Kind("partial", Severity.ERROR, "the other service", "The named services cannot be deployed alone.")
 
@@ -106,6 +107,11 @@ def check_selection(desired: Desired, state: State, plan: Plan) -> Iterator[Find
     for short in (it for it in others if it not in desired.services):
         for reason in _explain_ties(short, desired.whole, state, plan):
             yield Finding(PARTIAL, short, reason, f"Also name {short}.")
+        backends = [it for it in desired.whole.steps[short]["after"] if it in plan.services]
+        if (proxy := state.find_service(short)) and has_old_address(state, proxy, backends):
+            fact = f"{short} may keep the old address of {', '.join(backends)}, as nginx does"
+            remedy = f"Afterwards, `swarm restart -p {state.stack} {short}` gives it the new one."
+            yield Finding(PARTIAL, short, fact, remedy, Severity.WARNING)
     yield from _refuse_renames(desired.whole, state, plan)
 
 

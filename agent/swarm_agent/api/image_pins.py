@@ -88,9 +88,11 @@ async def _pin_request(context: LocalContext, may_use: MayUse | None) -> tuple[R
     except (EngineError, TimeoutError) as error:
         log.warning("cannot look up image %s: %s", task.container.image, error)
         pin = _keep_pin(task, stored, str(error) or "the engine does not answer")
-    pinned = f"{task.container.image.partition('@')[0]}@{pin.digest}"
     if not pin.digest:
         return request, pin.warning
+    name = task.container.image.partition("@")[0]
+    default_tag = "" if _TAGGED.fullmatch(name) else ":latest"  # without it, the name would mean only that digest
+    pinned = f"{name}{default_tag}@{pin.digest}"
     if may_use is not None and not await may_use(image_reference(pinned)):
         return request, ""
     return replace(request, body=_write_pin(request.body, pinned, task, stored)), pin.warning

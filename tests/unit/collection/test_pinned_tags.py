@@ -50,3 +50,10 @@ async def test_a_stack_keeps_its_build(upgraded, module, engine, tmp_path, mode)
     build_again(engine)
     assert (await module("swarm_stack", **stack, **NEVER))["changed"] is False
     assert await read_image(upgraded, "s_app") == f"{BARE}@{ID}"
+
+
+async def test_a_name_without_a_tag_is_unchanged_after_the_agent_has_pinned_it(swarm, module, engine):
+    engine.hold("20.10-classic", "built", "app:latest")
+    await module("swarm_service", name="app", image="app", **NEVER)
+    assert not (await module("swarm_service", name="app", image="app", **NEVER))["changed"]
+    assert await read_image(swarm) == f"app:latest@{ID}"

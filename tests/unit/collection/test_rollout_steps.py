@@ -18,6 +18,7 @@ from swarm_client.deploy.changes import DeclareService, Plan
 from swarm_client.deploy.progress import LIVE, READY, UP, WORKING, Status, Watch
 from swarm_client.deploy.rollout import fetching
 from swarm_client.deploy.rollout.rolling import list_unmet_dependencies
+from swarm_client.resources import rollout
 from swarm_client.resources.service import Services
 from tests.unit.api.kit import NODE_ID
 from tests.unit.collection.test_deploy import NODES, command, project, service, tasks
@@ -114,3 +115,12 @@ async def test_an_unchanged_service_is_watched_only_if_its_failure_or_its_task_i
     monkeypatch.setattr(Output, "progress", lambda _output, statuses: shown.append(statuses["web"].state))
     code, output = await command("--timeout=20")
     assert (code, shown[0]) == (0, first), output
+
+
+@pytest.mark.parametrize(("action", "kind"), [("continue", rollout.STEADY), ("pause", rollout.DONE)])
+def test_an_update_that_ignores_its_failures_does_not_vouch_for_its_tasks(action, kind):
+    spec = {"Mode": {"Replicated": {"Replicas": 1}}, "UpdateConfig": {"FailureAction": action}}
+    task = {"ID": "new", "NodeID": "a", "DesiredState": "running", "Status": {"State": "running"}}
+    tasks = [task, {**task, "ID": "first", "DesiredState": "shutdown", "Status": {"State": "failed"}}]
+    service = {"Spec": spec, "UpdateStatus": {"State": "completed"}}
+    assert rollout.evaluate(service, tasks, [{"ID": "a"}]).kind == kind

@@ -94,9 +94,10 @@ def evaluate(service, tasks, nodes):
         return Verdict(PROGRESS, text, **common)
     if mode == "global" and not running:  # no node fits, or the leader has not created the tasks yet
         return Verdict(STEADY, text, hold=MONITOR, **common)
-    if state == "completed" or not running:
-        return Verdict(DONE, text, **common)
     failures = [task["Status"].get("Timestamp", "") for task in tasks if task["Status"]["State"] == "failed"]
+    has_ignored_failures = failures and read(spec, "UpdateConfig.FailureAction") == "continue"
+    if (state == "completed" and not has_ignored_failures) or not running:
+        return Verdict(DONE, text, **common)
     return Verdict(STEADY, text, hold=monitor(spec), last_failure=max(failures, default=""), **common)
 
 

@@ -48,6 +48,7 @@ _REPEATS = {
     changes.Repeat.STOPPED: "started the stopped tasks",
     changes.Repeat.AWAITED: "started a run",
     changes.Repeat.SMOKE_TEST: "repeated the run",
+    changes.Repeat.NEW_ADDRESS: "restarted the tasks",
     changes.Repeat.NEW_DATA: "repeated the run",
 }
 

@@ -22,7 +22,7 @@ def may_restart(state: State, service: Service) -> bool:
 
 def has_old_address(state: State, service: Service, backends: Iterable[str]) -> bool:
     """Return whether one of these services comes back now, or has since the last whole deployment."""
-    starts = [task["CreatedAt"] for task in state.running_tasks if task["ServiceID"] == service["ID"]]
+    starts = [task.get("CreatedAt", "") for task in state.running_tasks if task["ServiceID"] == service["ID"]]
     whole = history.find_last_success([it for it in state.history if it.result != "removed" and not it.is_partial])
     later = [entry.created_at for entry in state.history if entry.number > whole.number]
 

@@ -11,10 +11,12 @@ from tests.sim.users import programs, user
 from tests.sim.users.project import Flaw, Project, Version
 from tests.sim.users.search import check
 from tests.sim.users.steps import (
+    AddHost,
     DeclareService,
     Deploy,
     Down,
     FollowAdvice,
+    Redeploy,
     RemoveWeb,
     Repeat,
     Restore,
@@ -301,7 +303,26 @@ def test_a_rollback_without_a_number_finishes_an_interrupted_one_with_a_number()
 
 @pytest.mark.parametrize("by_module", [True, False])
 def test_a_proxy_gets_new_tasks_after_its_backend_has_come_back_alone(by_module):
-    steps = Deploy(), RemoveWeb(by_module=by_module), Deploy(only="web"), Deploy(), Repeat()
+    steps = Deploy(), RemoveWeb(by_module=by_module), Deploy(only="web"), Deploy(by_module=by_module), Repeat()
     _, _, alone, whole, again = check(Project(proxy=True), *steps)
-    assert "`swarm restart -p shop front`" in alone.text and "new address" in whole.text
+    assert "`swarm restart -p shop front`" in alone.text and "restart" in whole.text
     assert "shop_front" not in again.text
+
+
+@pytest.mark.parametrize("has_proxy", [True, False])
+def test_a_deployment_of_one_service_does_not_make_the_errors_of_an_interrupted_release_usual(has_proxy):
+    killed = Deploy(flaw=Flaw.PAGE, fault=Fault(Strike.KILL, 5, writes=True, late=True))
+    steps = Deploy(), killed, Deploy(flaw=Flaw.PAGE, only="worker", is_quiet=True), AddHost(), Deploy(flaw=Flaw.PAGE)
+    *_, alone, whole = check(Project(proxy=has_proxy, worker=True, visitors=True), *steps)
+    assert (alone.code, whole.code) == (0, 1)
+
+
+def test_a_deployment_of_one_service_does_not_finish_a_first_release():
+    _, alone = check(Project(worker=True), Deploy(flaw=Flaw.WORKER), Deploy(only="worker"))
+    assert alone.code == 0
+
+
+def test_status_reports_an_interrupted_deployment_that_has_only_brought_a_service_back():
+    killed = Fault(Strike.KILL, 2, writes=True, late=True)
+    *_, release = check(Project(proxy=True), Deploy(), RemoveWeb(), Redeploy(fault=killed))
+    assert release.struck.endswith("/services/create")

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from swarm_agent.manager import history, log_purges, variable_expiry
 from swarm_agent.manager.control import levels, maintenance, secrets
 from swarm_agent.manager.ends import records as end_records
+from swarm_agent.manager.leftovers import find_leftovers
 from swarm_agent.model.errors import BadRequest
 from swarm_agent.model.levels import V0_8
 from swarm_agent.model.stack.deployments import (
@@ -81,8 +82,14 @@ async def _finish(
     store: Store, id_: str, result: DeploymentResult, whole: bool = False, aftermath: Aftermath | None = None
 ) -> Deployment:
     view = await store.read()
-    services = history.services_of(view, history.find(view, id_).stack) if result in history.RESTORABLE else []
-    await asyncio.gather(*(store.update(partial(history.keep, id_, service)) for service in services))
+    if result in history.RESTORABLE:
+        entry = history.find(view, id_)
+        left = find_leftovers(view, entry)
+        aftermath = None if left is None else Aftermath.MIXED
+        services = [it for it in history.services_of(view, entry.stack) if it.spec.name not in (left or {})]
+        writes = [partial(history.keep, id_, service) for service in services]
+        writes += [partial(history.keep_again, id_, kept) for kept in (left or {}).values() if kept]
+        await asyncio.gather(*map(store.update, writes))
     return await store.update(lambda tx: history.finish(tx, id_, result, whole, aftermath))
 
 

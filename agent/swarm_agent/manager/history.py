@@ -73,8 +73,10 @@ def services_of(view: Reader, stack: str) -> list[Service]:
 
 
 def list_releases(view: Reader, stack: str) -> list[Deployment]:
-    """Return the entries without the removals, oldest first. The removal of a stuck job does not repair a site."""
-    return [entry for entry in of_stack(view, stack) if entry.result is not DeploymentResult.REMOVED]
+    """Return the entries that may settle a stack, oldest first. The removal of a stuck job does not, nor does the
+    deployment of some services while an unfinished release has left others."""
+    releases = (entry for entry in of_stack(view, stack) if entry.result is not DeploymentResult.REMOVED)
+    return [entry for entry in releases if entry.aftermath is not Aftermath.MIXED]
 
 
 def list_unsettled(view: Reader, stack: str) -> list[Deployment]:
@@ -219,6 +221,13 @@ def keep(id_: str, service: Service, tx: Tx) -> None:
         tx.create(kept)
 
 
+def keep_again(id_: str, kept: KeptService, tx: Tx) -> None:
+    """Store a service as an earlier deployment has it. Raises NotFound, Conflict."""
+    copy = replace(kept, id=f"{find_running(tx, id_).id}.{kept.id.partition('.')[2]}", deployment_id=id_)
+    if tx.get(KeptService, copy.id) is None:
+        tx.create(copy)
+
+
 def _blobs(view: Reader, spec: ServiceSpec) -> Iterator[KeptBlob]:
     """The labels of routes and backups name secrets too."""
     container = spec.task_template.container
@@ -272,7 +281,8 @@ def finish(
     if result is DeploymentResult.RUNNING:
         raise BadRequest("running is not a valid final result of a deployment")
     whole = whole and result not in RESTORABLE and levels.current(tx) >= V0_9
-    aftermath = aftermath if result is DeploymentResult.FAILED and levels.current(tx) >= V0_10 else None
+    is_possible = result in RESTORABLE if aftermath is Aftermath.MIXED else result is DeploymentResult.FAILED
+    aftermath = aftermath if is_possible and levels.current(tx) >= V0_10 else None
     ended = replace(find_running(tx, id_), result=result, whole=whole, aftermath=aftermath)
     ended = replace(ended, baseline=_hand_on_baseline(ended), site=None)
     if levels.current(tx) >= V0_8:
@@ -280,14 +290,15 @@ def finish(
     before = [it for it in of_stack(tx, ended.stack) if it.number < ended.number]
     if result is DeploymentResult.FAILED and before and before[-1].source is not None:
         ended = replace(ended, source=before[-1].source)  # a failure does not give the stack to another project
-    specs = _specs(tx, ended)
+    specs = read_specs(tx, ended)
     if result not in RESTORABLE or not specs:
         return _drop_contents(tx, ended)
     earlier = [it for it in of_stack(tx, ended.stack) if it.kept]
-    repeated = [earlier.pop()] if earlier and _specs(tx, earlier[-1]) == specs else []
-    for one in (*repeated, *earlier[: 1 - KEPT]):
+    repeated = [earlier.pop()] if earlier and not aftermath and read_specs(tx, earlier[-1]) == specs else []
+    last_whole = next((it for it in reversed(earlier) if not it.aftermath), None) if aftermath else None
+    for one in (*repeated, *(it for it in earlier[: 1 - KEPT] if it is not last_whole)):
         _drop_contents(tx, one)
-    images = sorted({image for spec in specs for image in images_of(spec.task_template)})
+    images = sorted({image for spec in specs.values() for image in images_of(spec.task_template)})
     return tx.update(replace(ended, kept=True, images=images))
 
 
@@ -296,7 +307,8 @@ def _hand_on_baseline(ended: Deployment) -> Baseline | None:
     A pass holds only for the evidence so far, so it does not clear a deployment that was interrupted."""
     has_passed = ended.site is not None and ended.site.result.state is CheckState.PASSED
     has_failed = ended.result is DeploymentResult.FAILED and not has_passed
-    return ended.baseline if has_failed or ended.result is DeploymentResult.INTERRUPTED else None
+    is_unfinished = ended.result is DeploymentResult.INTERRUPTED or ended.aftermath is Aftermath.MIXED
+    return ended.baseline if has_failed or is_unfinished else None
 
 
 def find_own_check(service: Service, deployment: Deployment) -> AnswerCheck | None:
@@ -314,8 +326,9 @@ def _collect_evidence(view: Reader, deployment: Deployment) -> dict[str, str]:
     return found
 
 
-def _specs(view: Reader, deployment: Deployment) -> list[ServiceSpec]:
-    return sorted((it.spec for it in view.find(KeptService, deployment_id=deployment.id)), key=lambda it: it.name)
+def read_specs(view: Reader, deployment: Deployment) -> dict[str, ServiceSpec]:
+    """Return the services of a kept deployment, by name."""
+    return {it.spec.name: it.spec for it in view.find(KeptService, deployment_id=deployment.id)}
 
 
 def _drop_contents(tx: Tx, deployment: Deployment) -> Deployment:

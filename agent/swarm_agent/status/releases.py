@@ -9,24 +9,24 @@ from msgspec.structs import replace
 
 from swarm_agent.manager import history
 from swarm_agent.manager.control import levels
+from swarm_agent.manager.leftovers import list_changed_services
 from swarm_agent.model.levels import V0_9
 from swarm_agent.model.objects import Config, Service
 from swarm_agent.model.service.depends_on import STACK
 from swarm_agent.model.service.extensions import follows_compose
 from swarm_agent.model.specs import ServiceSpec, TaskSpec
-from swarm_agent.model.stack.deployments import Aftermath, Deployment, DeploymentResult, KeptService
+from swarm_agent.model.stack.deployments import Aftermath, Deployment, DeploymentResult
 from swarm_agent.model.times import SECOND, parse_rfc3339
 from swarm_agent.store.view import Reader
 from swarm_client.rules.job_labels import describe_left_job
 from swarm_client.rules.locks import name_lock
-from swarm_client.rules.partial_commits import ONLY, has_deployed
+from swarm_client.rules.partial_commits import ONLY
 
 from .schema import DeploymentRow, Problem, ServiceRow
 
 SUSPECT_PERIOD = 24 * 3600 * SECOND
 """How long a deployment is the likely cause when tasks fail."""
 _LOCK_EXPIRY = 30 * SECOND
-_MIXED = "may run parts of two releases"
 
 
 def is_locked(view: Reader, stack: str, now: int) -> bool:
@@ -39,8 +39,7 @@ def find_problems(view: Reader, newest: Iterable[DeploymentRow], now: int) -> It
     for row in (it for it in newest if it.result not in history.RESTORABLE or ONLY in it.commit):
         if levels.current(view) < V0_9 or is_locked(view, row.stack, now):
             continue
-        entries = history.list_releases(view, row.stack)
-        found = _describe_failures(view, entries) or _describe_leftovers(view, entries)
+        found = _describe_failures(view, history.list_releases(view, row.stack))
         if found and history.services_of(view, row.stack):
             name = f"stack {row.stack}"
             yield Problem(
@@ -62,36 +61,26 @@ def _describe_failures(view: Reader, entries: list[Deployment]) -> tuple[str, st
     if last.aftermath is Aftermath.FORWARD:
         fact = f"deployment {last.number} has failed, and deployment {good.number} failed the check in the return"
         return "runs parts of a failed release", f"{fact}; correct the release, and run `swarm deploy`"
-    if last.whole or not (changed := _list_changed_services(view, good)):
+    newest = next(it for it in reversed(history.of_stack(view, stack)) if it.kept)
+    attempts = history.list_unsettled(view, stack)
+    if not attempts or not (changed := list_changed_services(view, newest, attempts[-1])):
         return None
     fact = f"{describe_ending(last)} after it had changed {', '.join(changed)}"
     advice = f"`swarm rollback -p {stack}` restores deployment {good.number}, and `swarm deploy` tries again"
-    if last.restores not in (0, good.number):
+    if newest.aftermath is Aftermath.MIXED:
+        advice = "`swarm deploy` without the names of services finishes it"
+    elif last.restores not in (0, good.number):
         command = f"swarm rollback -p {stack}"
         advice = f"`{command} {last.restores}` finishes this rollback, and `{command} {good.number}` undoes it"
-    return _MIXED, f"{fact}; {advice}"
-
-
-def _describe_leftovers(view: Reader, entries: list[Deployment]) -> tuple[str, str] | None:
-    """A deployment of some services does not finish the release that has changed the others."""
-    for index, (failed, following) in enumerate(itertools.pairwise(entries)):
-        good = next((it for it in reversed(entries[:index]) if it.kept), None)
-        if good is None or failed.result not in history.UNFINISHED or failed.whole or not following.kept:
-            continue
-        later = [it.commit for it in entries[index:] if it.result in history.RESTORABLE]
-        changed = (name.removeprefix(f"{good.stack}_") for name in _list_changed_services(view, good))
-        if left := [short for short in changed if not any(has_deployed(commit, short) for commit in later)]:
-            fact = f"{describe_ending(failed)} after it had changed {', '.join(left)}"
-            return _MIXED, f"{fact}; `swarm deploy` without the names of services finishes it"
-    return None
+    return "may run parts of two releases", f"{fact}; {advice}"
 
 
 def _describe_first_release(view: Reader, last: Deployment) -> tuple[str, str] | None:
     """A first release has nothing to return to, so its services stay."""
     if not any(follows_compose(it.spec.labels) for it in history.services_of(view, last.stack)):
         return None
-    advice = f"`swarm deploy` tries again, and `swarm down -p {last.stack}` removes its services"
-    return "is only partly deployed", f"{describe_ending(last)}, and none has succeeded; {advice}"
+    fact = f"{describe_ending(last)}, and none has deployed all services"
+    return "is only partly deployed", f"{fact}; `swarm deploy` tries again"
 
 
 def describe_ending(entry: Deployment) -> str:
@@ -111,21 +100,13 @@ def find_left_jobs(view: Reader, rows: Iterable[ServiceRow], now: int) -> Iterat
         yield Problem(kind="service", id=row.id, name=row.name, text=text, reason=describe_left_job(command))
 
 
-def _list_changed_services(view: Reader, good: Deployment) -> list[str]:
-    then, now = _read_specs(view, good), {it.spec.name: it.spec for it in history.services_of(view, good.stack)}
-    names = {name for name, spec in (then | now).items() if follows_compose(spec.labels)}
-    return sorted(name for name in names if then.get(name) != now.get(name))
-
-
-def _read_specs(view: Reader, deployment: Deployment) -> dict[str, ServiceSpec]:
-    return {it.spec.name: it.spec for it in view.find(KeptService, deployment_id=deployment.id)}
-
-
 def name_suspect(view: Reader, service: Service, now: int) -> str:
     """Name the recent deployment that has brought a failing service's version, and the way back; "" if none has."""
     stack, present = service.spec.labels.get(STACK, ""), _identify_version(service.spec)
     for newer, older in itertools.pairwise(it for it in reversed(history.of_stack(view, stack)) if it.kept):
-        after, before = (_identify_version(_read_specs(view, it).get(service.spec.name)) for it in (newer, older))
+        after, before = (
+            _identify_version(history.read_specs(view, it).get(service.spec.name)) for it in (newer, older)
+        )
         if after != present or newer.restores or now - parse_rfc3339(newer.created_at) > SUSPECT_PERIOD:
             break
         if before != present:

@@ -111,6 +111,7 @@ class StackRules:
         self._was_calm = False  # the status had no problems before the last command
         self._has_returned = False  # the last command was a failed release that has gone back from there
         self._unfinished_target = 0  # the deployment that a rollback has not finished restoring
+        self._is_first_open = False  # a first release of all services has failed, and none has succeeded since
         self._unjudged = {}  # what an interrupted release has left, and no deployment of some services has replaced
 
     def judge_any(self, act, may_wait):
@@ -123,13 +124,16 @@ class StackRules:
         """`wanted`: the services that the command is to deploy. `is_whole`: they are all of the project."""
         result, after = act.result, act.after
         require("--allow" not in result.error, 8, "a harmless deployment needs consent")
+        is_excepted = not is_whole and self._unjudged.keys() - wanted.keys()
+        home, pages = self._good.get(max(self._good, default=0)), self._pages
         if result.code == 0:
             require(after.runs(wanted), 1, "exit code 0, but the wanted version does not run", after.running)
             if is_whole:
                 require(after.declared == wanted, 1, "exit code 0, but other services remain", after.declared)
                 if version.is_good and act.is_undisturbed:
                     require("/" in after.pages, 1, "exit code 0 for a good release, but its site is down")
-            self._judge_pages(act)
+            if not is_excepted:  # nobody need have seen what the other services have broken
+                self._judge_pages(act)
         elif act.is_undisturbed:
             # Only some services of a broken stack may be refused, or fail because of the others.
             is_possible = is_whole or (act.before.declared == self._home and wanted.keys() <= self._home.keys())
@@ -142,15 +146,22 @@ class StackRules:
         if act.is_undisturbed and has_stuck_migration(after):
             self._require_migration_named(result.error, "the error")
         self._was_calm = False
+        if is_whole and act.new_entry is not None:
+            self._is_first_open = act.new_entry.result != "succeeded" and not self._good
         self._note_ending(act)
         self._note_unjudged(act, wanted)
+        # The last good version of the other services is an earlier one.
+        if is_excepted and act.new_entry is not None and act.new_entry.result == "succeeded":
+            own = {name: code for name, code in after.declared.items() if name not in self._unjudged}
+            self._home = self._good[act.new_entry.number] = own | {it: home[it] for it in self._unjudged if it in home}
+            self._pages = pages
 
     def _note_unjudged(self, act, wanted):
         left = act.after.declared
-        if act.result.code == 0:
+        if act.result.code == 0 or (act.new_entry is not None and act.new_entry.result == "succeeded"):
             self._unjudged = {name: code for name, code in self._unjudged.items() if name not in wanted}
-        elif act.result.code == KILLED and self._home is not None and act.new_entry is not None:
-            self._unjudged |= {name: code for name, code in left.items() if code != self._home.get(name)}
+        elif act.result.code == KILLED and self._good and act.new_entry is not None:
+            self._unjudged |= {name: code for name, code in left.items() if code != act.before.declared.get(name)}
         elif act.new_entry is not None:
             self._unjudged = {}
 
@@ -238,6 +249,7 @@ class StackRules:
             self._unfinished_target, self._unjudged = 0, {}
         if not act.after.entries:
             self._good.clear()
+            self._is_first_open = False
 
     def note_outage(self):
         """The site has failed for a cause that is no release. Such failures are the old version's, and may excuse."""
@@ -254,7 +266,7 @@ class StackRules:
         self._was_calm, self._has_returned = not problems, False
         if problems or not sight.has_all_hosts:
             return
-        require(self._good or not sight.declared, 4, "no problems, but no release has ever succeeded", sight.declared)
+        require(not (self._is_first_open and sight.declared), 4, "no problems, but the first release is unfinished")
         unjudged = self._unjudged.items() & sight.declared.items()
         require(not unjudged, 4, "no problems, but parts of an interrupted release run", unjudged)
         if self._home is not None:

@@ -43,6 +43,7 @@ class Site:
         self.w, self.table = world, RouteTable()
         self.by_service, self.images, self.waits = {}, {}, 0
         self.failures: list[FailedVisit] = []
+        self.is_quiet = False  # no visitors come
 
     @property
     def routers(self):
@@ -80,7 +81,7 @@ class Site:
     async def send_visitors(self):
         for turn, path in enumerate(itertools.cycle(PAGES)):
             await asyncio.sleep(1 / VISITS_A_SECOND)
-            if self._find_route() is not None and (routers := self.routers):
+            if not self.is_quiet and self._find_route() is not None and (routers := self.routers):
                 router = routers[turn % len(routers)]
                 visit = router.visit(path, SITE)
                 if (status := visit[1].status if visit else 503) != 200:

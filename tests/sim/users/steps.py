@@ -78,18 +78,22 @@ def draw_fault(rng):
 
 @step
 class Deploy(Command):
-    """Commit a version and deploy it. `renames` and `only` name web or worker."""
+    """Commit a version and deploy it. `renames` and `only` name web or worker. `is_quiet`: no visitors come."""
 
     WEIGHT = 12
     flaw: Flaw = Flaw.NONE
     renames: str = ""
     only: str = ""
+    is_quiet: bool = False
 
     @classmethod
     def draw(cls, rng):
         flaw = Flaw.NONE if rng.random() < 0.2 else rng.choice(list(Flaw))
         part = rng.choice(["web", "worker"])
-        return cls(flaw=flaw, **rng.choice([{}] * 6 + [{"renames": part}, {"only": part}]))
+        return cls(
+            flaw=flaw,
+            **rng.choice([{}] * 6 + [{"renames": part}, {"only": part}, {"only": "worker", "is_quiet": True}]),
+        )
 
     def prepare(self, user):
         if self.renames:
@@ -104,7 +108,9 @@ class Deploy(Command):
             wanted, options = {name: wanted[name]}, {"services": [name], "no_deps": True}
             line = f"deploy --timeout {TIMEOUT} --no-deps {name}"
         options |= {"name": STACK, "mode": "compose", "file": "compose.yaml", "wait_timeout": TIMEOUT}
+        user.cluster.site.is_quiet = self.is_quiet and "prune" not in options
         act = await user.act(self.choose(user, line, "swarm_stack", **options), may_wait=self._looks_slow(user, wanted))
+        user.cluster.site.is_quiet = False
         user.rules.judge_deploy(act, wanted, user.version, is_whole="prune" in options)
 
     @staticmethod
@@ -121,6 +127,17 @@ class Deploy(Command):
         has_new_proxy = "front" in wanted and (wanted["front"] != declared.get("front") or is_being_checked(proxy))
         is_unclear = user.project.proxy and (has_new_proxy or not user.project.healthcheck)
         return is_unclear and Flaw.PORT in user.version.flaws
+
+
+@step
+class Redeploy(Command):
+    """Deploy the same files again, whatever has happened since."""
+
+    WEIGHT = 1
+
+    async def execute(self, user):
+        if user.repeat_deploy is not None:
+            await replace(user.repeat_deploy, by_module=self.by_module, fault=self.fault).execute(user)
 
 
 @step

@@ -209,7 +209,7 @@ async def test_a_return_that_fails_is_a_problem(shop, faults):
 async def test_a_first_deployment_has_nothing_to_return_to(shop, faults):
     faults["web", "web:1"] = FAILED
     await release(shop, 1, code=1)
-    assert read_tags(shop)["web"] == 1 and not list_problems(shop)
+    assert read_tags(shop)["web"] == 1 and "none has deployed all services" in list_problems(shop)[0]
 
 
 async def test_a_release_goes_back_after_one_service_was_taken_down(shop, faults):

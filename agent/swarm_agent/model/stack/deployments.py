@@ -43,10 +43,11 @@ class DeploymentResult(enum.StrEnum):
 
 
 class Aftermath(enum.StrEnum):
-    """What a failed deployment or rollback has left, if that is not the last good version at work."""
+    """What a deployment or rollback has left, if that is not the last good version at work."""
 
     FORWARD = "forward"  # the old version failed the check too, so the services have a newer one again
     DOWN = "down"  # the site did not pass its check in the end
+    MIXED = "mixed"  # it has deployed some services, and an unfinished release has left others
 
 
 class ProjectSource(Object, frozen=True):

@@ -16,8 +16,9 @@ from .origins import Entry, Origin, make_beginning, parse_entry
 
 PATH = "/swarm-agent/v1/deployments"
 UNFINISHED = ("running", "interrupted", "failed")
-FORWARD, DOWN = "forward", "down"
-"""What a failure may leave: a newer version, because going back was worse, or a site that has not passed its check."""
+FORWARD, DOWN, MIXED = "forward", "down", "mixed"
+"""What a failure may leave: a newer version, because going back was worse, or a site that has not passed its check.
+A deployment of some services may leave others of an unfinished release."""
 
 
 def read_history(client: Client, stack: str, level: int) -> list[Entry]:
@@ -40,7 +41,7 @@ def is_whole(entries: Sequence[Entry]) -> bool:
     """Return whether the last entry is known to have left no mix of two releases. The removal of some services
     does not repair one."""
     entries = [it for it in entries if not (it.result == "removed" and it.is_partial)]
-    return not list_since_success(entries) or entries[-1].whole
+    return entries[-1].whole if list_since_success(entries) else find_last_success(entries).aftermath != MIXED
 
 
 def find_forward(entries: Sequence[Entry]) -> Entry | None:

@@ -83,7 +83,7 @@ class Entry(Revision):
     result: str = ""
     kept: bool = False  # a rollback can restore it
     whole: bool = False  # it has not succeeded, but has left no mix of two releases
-    aftermath: str = ""  # history.FORWARD or history.DOWN, after some failures
+    aftermath: str = ""  # history.FORWARD, DOWN or MIXED
     images: tuple[str, ...] = ()
     backups: tuple[DeploymentBackup, ...] = ()
     evidence: dict[str, str] = field(default_factory=dict)  # by service: what its answer check has seen

@@ -84,9 +84,8 @@ def ulimits(_subject: Checked, limits: list[Ulimit]) -> Found:
 
 def oom_score(_subject: Checked, score: int) -> Found:
     if score < 0:
-        yield Privilege(
-            "oom-score", str(score), "the service makes the kernel kill other processes first when memory runs out"
-        )
+        reason = "the service makes the kernel kill other processes first when memory runs out"
+        yield Privilege("oom-score", str(score), reason)
 
 
 def generic_resources(_subject: Checked, resources: list[GenericResource]) -> Found:

@@ -200,9 +200,8 @@ class Owners:
         for service in self.reader.all(Service):
             declared = service.spec.endpoint_spec.ports if service.spec.endpoint_spec is not None else []
             for port in (*declared, *service.endpoint.ports):
-                found.setdefault((port.published_port, port.protocol or "tcp"), set()).add(
-                    stack_in(service.spec.labels)
-                )
+                published = (port.published_port, port.protocol or "tcp")
+                found.setdefault(published, set()).add(stack_in(service.spec.labels))
         return found
 
     def host_name(self, name: str) -> set[str]:

@@ -126,11 +126,8 @@ def _only(obj: Any, *names: str, **changed: Any) -> Any:
 
 
 def _cluster(_scope: Scope, cluster: Cluster) -> Any:
-    labels = {
-        name: text
-        for name, text in cluster.spec.labels.items()
-        if TABLE.find(name, Place.CLUSTER) is not None and not name.startswith(_PRIVATE_SETTINGS)
-    }
+    known = {name: text for name, text in cluster.spec.labels.items() if TABLE.find(name, Place.CLUSTER) is not None}
+    labels = {name: text for name, text in known.items() if not name.startswith(_PRIVATE_SETTINGS)}
     spec = replace(cluster.spec, labels=labels, ca_config=CAConfig(), task_defaults=TaskDefaults())
     return _only(cluster, "default_addr_pool", "subnet_size", "data_path_port", "encryption", spec=spec)
 

@@ -115,9 +115,8 @@ def in_label(subject: Checked, kind: Kind, name: str) -> Found:
 
 
 def dependencies(subject: Checked, _text: str) -> Found:
-    return (
-        it for need in extensions.dependencies(subject.service.labels) for it in _by_name(subject, Service, need.name)
-    )
+    needs = extensions.dependencies(subject.service.labels)
+    return (it for need in needs for it in _by_name(subject, Service, need.name))
 
 
 def run_of(subject: Checked, name: str) -> Found:
@@ -133,12 +132,8 @@ def volume(subject: Checked, mount: Mount, *, has_driver: bool) -> Found:
     has_labels = mount.volume_options is not None and bool(mount.volume_options.labels)
     kind = "volume-ro" if mount.read_only and not has_labels else "volume"  # labels claim it, and bring files into it
     if ".Node.Hostname" in mount.source:
-        yield Privilege(
-            kind,
-            mount.source,
-            f"volume {mount.source} has a hostname in its name, so it could be another stack's volume",
-            names.first,
-        )
+        reason = f"volume {mount.source} has a hostname in its name, so it could be another stack's volume"
+        yield Privilege(kind, mount.source, reason, names.first)
     for name in owners.expand_names(names):
         owner = owners.volume(name)
         if owner is None:

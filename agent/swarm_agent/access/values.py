@@ -76,21 +76,15 @@ def _container(spec: ContainerSpec) -> ContainerSpec:
 
 
 def _template(spec: TaskSpec) -> TaskSpec:
-    return replace(
-        spec,
-        container_spec=spec.container_spec and _container(spec.container_spec),
-        networks=[replace(it, driver_opts={}) for it in spec.networks],
-        log_driver=_driver(spec.log_driver),
-    )
+    container = spec.container_spec and _container(spec.container_spec)
+    networks = [replace(it, driver_opts={}) for it in spec.networks]
+    return replace(spec, container_spec=container, networks=networks, log_driver=_driver(spec.log_driver))
 
 
 def _spec(spec: ServiceSpec) -> ServiceSpec:
-    return replace(
-        spec,
-        labels=_labels(Place.SERVICE, spec.labels),
-        task_template=_template(spec.task_template),
-        networks=[replace(it, driver_opts={}) for it in spec.networks],
-    )
+    labels = _labels(Place.SERVICE, spec.labels)
+    networks = [replace(it, driver_opts={}) for it in spec.networks]
+    return replace(spec, labels=labels, task_template=_template(spec.task_template), networks=networks)
 
 
 def _service(service: Service) -> Service:
@@ -100,12 +94,9 @@ def _service(service: Service) -> Service:
 
 
 def _task(task: Task) -> Task:
-    return replace(
-        task,
-        spec=_template(task.spec),
-        service_labels=_labels(Place.SERVICE, task.service_labels),
-        networks_attachments=[replace(it, network=_network(it.network)) for it in task.networks_attachments],
-    )
+    labels = _labels(Place.SERVICE, task.service_labels)
+    attachments = [replace(it, network=_network(it.network)) for it in task.networks_attachments]
+    return replace(task, spec=_template(task.spec), service_labels=labels, networks_attachments=attachments)
 
 
 def _network(network: Network) -> Network:

@@ -135,11 +135,8 @@ def _lacking(grant: Grant, owners: Owners, old: Any, new: Any) -> list[Privilege
     sides = [it for it in (old, new) if it is not None]
     stacks = {(owners.volume(it.name) or "") if kind is Volume else stack_of(reader, it) for it in sides}
     if kind not in WRITABLE or len(stacks) > 1 or "" in stacks or not stacks <= set(grant.stacks):
-        return [
-            never(
-                f"the {kind.KIND} does not belong to the stack {' or '.join(grant.stacks)}, or would change its stack"
-            )
-        ]
+        granted = " or ".join(grant.stacks)
+        return [never(f"the {kind.KIND} does not belong to the stack {granted}, or would change its stack")]
     if kind in (Volume, BackupState, ProofState) and not _keeps_data(old, new):
         return [never("the change would replace or delete a volume or its backups")]
     if kind is Secret and new is None and _opens_backups(reader, old):

@@ -17,9 +17,8 @@ def predict_expiry(view: Reader, volume: Volume, now: str) -> dict[str, list[Sna
     job, repositories = Job(id="next", cause=BackupCause.MANUAL, expire_now=True), []
     for name in names:
         state = jobs.require_state(view, cluster_state.find_subject(view, name))
-        new = Snapshot(
-            time=now, series=state.series, job=job.id, number=jobs.compute_next_number(state), cause=job.cause
-        )
+        number = jobs.compute_next_number(state)
+        new = Snapshot(time=now, series=state.series, job=job.id, number=number, cause=job.cause)
         part = Part(
             volume_id=state.id,
             name=name,

@@ -103,9 +103,8 @@ async def _adopt_copy(context: LocalContext, target: Volume, copy_id: str) -> ob
     async with agent_of(context.node, context.node.node_id) as agent:
         for _ in range(REPORT_POLLS):
             try:
-                return decoded(
-                    dict[str, Any], await agent.ask("POST", f"{V1}/volumes/{target.name}/adopt", {}, request)
-                )
+                adopted = await agent.ask("POST", f"{V1}/volumes/{target.name}/adopt", {}, request)
+                return decoded(dict[str, Any], adopted)
             except EngineRefusal as error:
                 reason = str(error)
                 if error.status != 404:

@@ -52,9 +52,8 @@ async def inspect(context: Context) -> Response:
     if state is None:
         bare = Backups(volume=volume.name, generation=volume.generation, unstarted=unstarted, waits=waits)
         return json_response(bare)
-    newest = findings.find_newest_backup(
-        state, volume, [*state.snapshots, *findings.list_outside_backups(view, state, volume)]
-    )
+    known = [*state.snapshots, *findings.list_outside_backups(view, state, volume)]
+    newest = findings.find_newest_backup(state, volume, known)
     answer = Backups(
         volume=volume.name,
         repository=f"{state.plan.repository}/{volume.name}",
@@ -87,15 +86,9 @@ async def back_up(context: Context) -> Response:
     def start(tx: Tx) -> Started:
         volume = find_subject(tx, context.term)
         use = cluster_state.list_coverages(tx).get(volume.name)
+        hold = request.hold[:64]
         return jobs.start_backup(
-            tx,
-            volume,
-            use,
-            RNG,
-            BackupCause.MANUAL,
-            init=request.init,
-            expire_now=request.expire_now,
-            hold=request.hold[:64],
+            tx, volume, use, RNG, BackupCause.MANUAL, init=request.init, expire_now=request.expire_now, hold=hold
         )
 
     return json_response(await context.store.update(start))
@@ -136,9 +129,8 @@ async def restore(context: Context) -> Response:
 async def recovery(context: Context) -> Response:
     view = await context.store.read()
     target = context.request.query.get("node", "")
-    plan = recoveries.plan_recovery(
-        view, context.term, target, time.time_ns(), allow_mix=context.request.flag("allow_mix")
-    )
+    allow_mix = context.request.flag("allow_mix")
+    plan = recoveries.plan_recovery(view, context.term, target, time.time_ns(), allow_mix=allow_mix)
     for entry in plan:
         refuse_second_writer(context, view, entry.volume)
     return json_response(plan)

@@ -111,12 +111,9 @@ class EngineClient(EngineHttp):
         """Send a request and return the engine's response, whatever its status."""
         async with self.open(method, path, query, body, headers=headers, timeout=timeout) as reply:
             content = await reply.read()
-        return Response(
-            status=reply.status,
-            body=content,
-            content_type=reply.headers.get("Content-Type", ""),
-            headers={name: reply.headers[name] for name in ("Builder-Version",) if name in reply.headers},
-        )
+        content_type = reply.headers.get("Content-Type", "")
+        passed_on = {name: reply.headers[name] for name in ("Builder-Version",) if name in reply.headers}
+        return Response(status=reply.status, body=content, content_type=content_type, headers=passed_on)
 
     async def ping(self) -> Response:
         """Raises EngineGone."""

@@ -54,9 +54,8 @@ async def remove(context: LocalContext) -> Response:
     """DELETE /volumes/NAME. Clean-up scripts call it for every volume that the engine lists."""
     volumes, name = context.node.volumes, context.term
     if volumes is not None and await volumes.is_managed(name):
-        raise Conflict(
-            f"volume {name} is managed by the cluster", remedy=f"to delete its data, run: swarm volume rm {name}"
-        )
+        remedy = f"to delete its data, run: swarm volume rm {name}"
+        raise Conflict(f"volume {name} is managed by the cluster", remedy=remedy)
     return await _forward(context)
 
 

@@ -86,14 +86,9 @@ class FrontDoor(SocketServer):
         except ClusterError as error:
             await self._refuse(reader, writer, error_response(error.status, str(error)))
             return False
-        request = Request(
-            method=head.method,
-            path=path,
-            query=parse_query(url.query),
-            headers={name: head.get(name) for name in ("content-type", "x-registry-auth") if head.get(name)},
-            body=body,
-            caller=caller,
-        )
+        query = parse_query(url.query)
+        headers = {name: head.get(name) for name in ("content-type", "x-registry-auth") if head.get(name)}
+        request = Request(method=head.method, path=path, query=query, headers=headers, body=body, caller=caller)
         response = await self._handle(request, asked, *found, upload)
         record = partial(audit.record, head.method, path, caller, status=status_of(response), body=body)
         return await self._answer(head, reader, writer, response, record, is_upload=upload is not None)

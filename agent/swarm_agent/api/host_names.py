@@ -33,9 +33,8 @@ async def note_names(context: LocalContext) -> Response:
             raise BadRequest(f"the name, the host name or a source of service {name.service!r} is invalid")
         try:
             places = [await locate_source(context.engine, source) for source in name.sources]
-            await worker.notes.change(
-                f"{name.service}.{name.slot}", places, on_host=True, hostname=name.hostname, is_half_set_up=False
-            )
+            note = f"{name.service}.{name.slot}"
+            await worker.notes.change(note, places, on_host=True, hostname=name.hostname, is_half_set_up=False)
         except (OSError, EngineError) as error:
             raise Unavailable(f"cannot note the host name of {name.service}: {error}") from None
     return json_response({})

@@ -141,9 +141,8 @@ def _keep_pin(task: TaskSpec, stored: Service | None, reason: str) -> _ChosenPin
     if not digest or image_reference(name) != image_reference(task.container.image):
         return _ChosenPin()
     reason = " ".join(reason.split()).rstrip(".")
-    return _ChosenPin(
-        digest, f"cannot resolve image {name}: {reason}. The service keeps its present build {digest[:19]}."
-    )
+    warning = f"cannot resolve image {name}: {reason}. The service keeps its present build {digest[:19]}."
+    return _ChosenPin(digest, warning)
 
 
 async def _has_build(context: LocalContext, reference: str) -> bool:

@@ -155,15 +155,14 @@ def _stand_in(context: LocalContext, reference: str, info: ImageInfo, reason: st
     platforms = [Platform(architecture=info.architecture, os=info.os)]
     if not is_built:  # a copy has one platform, but its digest may name more
         platforms = _platforms_of(context, pinned) or platforms
-    return json_response(
-        {
-            "Descriptor": {"mediaType": _MANIFEST, "digest": digest, "size": info.size},
-            "Platforms": [{"architecture": one.architecture, "os": one.os} for one in platforms],
-            "StandIn": "built" if is_built else "cached",
-            **({"RegistryError": reason} if reason and may_be_outdated(origin, reason, reference) else {}),
-            "Warnings": warnings,
-        }
-    )
+    description = {
+        "Descriptor": {"mediaType": _MANIFEST, "digest": digest, "size": info.size},
+        "Platforms": [{"architecture": one.architecture, "os": one.os} for one in platforms],
+        "StandIn": "built" if is_built else "cached",
+        **({"RegistryError": reason} if reason and may_be_outdated(origin, reason, reference) else {}),
+        "Warnings": warnings,
+    }
+    return json_response(description)
 
 
 def _platforms_of(context: LocalContext, pinned: str) -> list[Platform]:
@@ -185,11 +184,8 @@ async def find_on_managers(context: LocalContext, reference: str) -> ImageInfo |
     managers = [node for node in _nodes(context) if node.spec.role == "manager" and node.id != context.node.node_id]
     answers = await query_engines(context, managers, lambda engine: find(engine, reference))
     found = [answer for answer in answers if isinstance(answer, ImageInfo)]
-    silent = [
-        f"{node.description.hostname}: {answer}"
-        for node, answer in zip(managers, answers, strict=True)
-        if isinstance(answer, str) and node.status.state == "ready"
-    ]
+    failed = [(node, answer) for node, answer in zip(managers, answers, strict=True) if isinstance(answer, str)]
+    silent = [f"{node.description.hostname}: {answer}" for node, answer in failed if node.status.state == "ready"]
     return max(found, key=lambda info: str(info.created), default=None) or "; ".join(silent) or None
 
 

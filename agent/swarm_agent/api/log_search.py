@@ -110,9 +110,8 @@ async def search_all_hosts(context: LocalContext) -> Stream:
     tasks = [] if query.requests else list(_list_tasks(view, query))
     hosted, notices = [task for task in tasks if view.get(Node, task.node_id)], list(_note_purge(view, query))
     if len(hosted) < len(tasks):
-        notices.append(
-            LogNotice(NoticeKind.GAP, "some tasks ran on a host that was removed, so their logs are unavailable")
-        )
+        gap = "some tasks ran on a host that was removed, so their logs are unavailable"
+        notices.append(LogNotice(NoticeKind.GAP, gap))
     return Stream(merge_answers(answers, hosted, notices), JSON_LINES)
 
 

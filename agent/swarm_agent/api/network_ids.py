@@ -26,9 +26,8 @@ async def translate_ids(engine: EngineClient, reply: Response) -> Response:
         return reply
     networks = await engine.get(list[EngineNetwork], "/networks")
     overlays = {network["Id"].encode(): overlay_of(network).encode() for network in networks}
-    return replace(
-        reply, body=_NETWORK_ID.sub(lambda found: found[1] + (overlays.get(found[2]) or found[2]), reply.body)
-    )
+    body = _NETWORK_ID.sub(lambda found: found[1] + (overlays.get(found[2]) or found[2]), reply.body)
+    return replace(reply, body=body)
 
 
 async def show_containers(engine: EngineClient, path: str, request: Request) -> Response:

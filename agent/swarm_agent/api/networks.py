@@ -190,16 +190,11 @@ def _on_this_host(context: LocalContext, local: list[EngineNetwork]) -> list[Net
 
 def _as_network(bridge: EngineNetwork) -> Network:
     """Reconstruct an overlay from our bridge, as far as possible. The bridge may briefly outlive the overlay."""
-    pools = [
-        IPAMConfig(subnet=pool.get("Subnet", ""), gateway=pool.get("Gateway", ""))
-        for pool in (bridge.get("IPAM") or {}).get("Config") or ()
-    ]
-    spec = NetworkSpec(
-        name=bridge["Name"],
-        internal=bool(bridge.get("Internal")),
-        ipv6_enabled=bool(bridge.get("EnableIPv6")),
-        scope="swarm",
-    )
+    configs = (bridge.get("IPAM") or {}).get("Config") or ()
+    pools = [IPAMConfig(subnet=pool.get("Subnet", ""), gateway=pool.get("Gateway", "")) for pool in configs]
+    is_internal = bool(bridge.get("Internal"))
+    has_ipv6 = bool(bridge.get("EnableIPv6"))
+    spec = NetworkSpec(name=bridge["Name"], internal=is_internal, ipv6_enabled=has_ipv6, scope="swarm")
     network = Network(id=overlay_of(bridge), spec=spec, ipam_options=IPAMOptions(configs=pools))
     return replace(network, created_at=bridge["Created"]) if bridge.get("Created") else network
 
@@ -306,11 +301,9 @@ def _service(network: Network, service: Service, view: View) -> dict[str, Any]:
 
 def _balancer(network: Network, bridge: EngineNetwork) -> dict[str, Any]:
     """This host's load balancer endpoint on an overlay, in Swarm's format."""
-    addresses = [
-        f"{pool['Gateway']}/{pool['Subnet'].partition('/')[2]}"
-        for pool in (bridge.get("IPAM") or {}).get("Config") or ()
-        if pool.get("Gateway") and pool.get("Subnet")
-    ]
+    pools = (bridge.get("IPAM") or {}).get("Config") or ()
+    with_gateway = [pool for pool in pools if pool.get("Gateway") and pool.get("Subnet")]
+    addresses = [f"{pool['Gateway']}/{pool['Subnet'].partition('/')[2]}" for pool in with_gateway]
     ipv4 = next((address for address in addresses if ":" not in address), "")
     if not ipv4:
         return {}

@@ -30,10 +30,8 @@ async def send_test(context: Context) -> Response:
     if not addresses:
         raise FailedPrecondition("the cluster has no addresses for notifications", remedy="run: swarm notify set FILE")
     host = host_name(view, context.manager.node_id)
-    message = Notification(
-        f"[{settings.name}] Test", f"Notifications reach this address. The leader, {host}, sent this test message."
-    )
-    errors = await asyncio.gather(
-        *(sending.send(one, None if one.is_heartbeat else message, sending.IN_A_REQUEST) for one in addresses)
-    )
+    text = f"Notifications reach this address. The leader, {host}, sent this test message."
+    message = Notification(f"[{settings.name}] Test", text)
+    deliveries = [sending.send(one, None if one.is_heartbeat else message, sending.IN_A_REQUEST) for one in addresses]
+    errors = await asyncio.gather(*deliveries)
     return json_response([{"Name": one.name, "Error": error} for one, error in zip(addresses, errors, strict=True)])

@@ -87,9 +87,8 @@ async def update_swarm(context: Context) -> Response:
     request = context.request
     spec = request.json(SwarmSpec)
     version = request.object_version("swarm")
-    rotate_worker, rotate_manager = (
-        request.strict_flag(f"rotate{role}Token", detailed=False) for role in ("Worker", "Manager")
-    )
+    rotate_worker = request.strict_flag("rotateWorkerToken", detailed=False)
+    rotate_manager = request.strict_flag("rotateManagerToken", detailed=False)
     rotate_unlock_key = request.strict_flag("rotateManagerUnlockKey", detailed=False)
     # A newly required external CA must be reachable, because it will sign for the nodes.
     current = cluster.get_cluster(context.store.view())
@@ -206,9 +205,8 @@ def _with_status(encoded: bytes, view: View, service: Service) -> bytes:
     else:
         desired = sum([_is_desired(task) for task in tasks])
     completed = states.count(TaskState.COMPLETE) if service.job_status is not None else 0
-    status = ServiceStatus(
-        running_tasks=states.count(TaskState.RUNNING), desired_tasks=desired, completed_tasks=completed
-    )
+    running = states.count(TaskState.RUNNING)
+    status = ServiceStatus(running_tasks=running, desired_tasks=desired, completed_tasks=completed)
     return encoded[:-1] + b',"ServiceStatus":%b}' % encode_stored(status)
 
 
@@ -229,15 +227,10 @@ def service_warnings(view: Reader, service: Service) -> list[str]:
 async def create_service(context: Context) -> Response:
     spec = context.request.json(ServiceSpec)
     auth = context.request.headers.get("x-registry-auth", "")
+    port = context.manager.gossip_port
+    shares = context.request.flag("shareRoutes")
     service = await context.store.update(
-        lambda tx: services.create_service(
-            tx,
-            spec,
-            RNG,
-            registry_auth=auth,
-            gossip_port=context.manager.gossip_port,
-            shares_routes=context.request.flag("shareRoutes"),
-        )
+        lambda tx: services.create_service(tx, spec, RNG, registry_auth=auth, gossip_port=port, shares_routes=shares)
     )
     warnings = service_warnings(context.store.view(), service)
     return json_response({"ID": service.id, "Warnings": warnings or None}, status=201)

@@ -116,10 +116,8 @@ async def _test_with_rights(view: Reader, access: Access) -> KeyRights:
     if rights.protection is Protection.UNTESTED:  # restic may just have created the bucket or the folder
         rights = await _test_rights(access, deadline - time.monotonic())
     if rights.protection is Protection.UNUSABLE:
-        raise Conflict(
-            f"{rights.summary}; nothing was changed in the cluster",
-            remedy="let the keys delete at least the files that match */locks/*",
-        )
+        remedy = "let the keys delete at least the files that match */locks/*"
+        raise Conflict(f"{rights.summary}; nothing was changed in the cluster", remedy=remedy)
     return rights
 
 

@@ -76,27 +76,25 @@ async def rebalance(context: Context) -> Response:
     view = await context.store.read()
     services = [find(view, Service, wanted.service)] if wanted.service else view.all(Service)
     nodes, tasks = view.all(Node), view.all(Task)
-    moves, left = await asyncio.to_thread(
-        simulate_moves, nodes, tasks, services, explicit=bool(wanted.service), now=time.time_ns()
-    )
+    explicit = bool(wanted.service)
+    moves, left = await asyncio.to_thread(simulate_moves, nodes, tasks, services, explicit=explicit, now=time.time_ns())
     names = {service.id: service.spec.name for service in services}
     hosts = {node.id: node.display_name for node in nodes}
     if moves and not wanted.dry_run:
         await context.store.update(lambda tx: set_requests(tx, sorted({move.service_id for move in moves}), tx.now))
-    answer = RebalanceAnswer(
-        moves=[
-            PlannedMove(
-                service=names[move.service_id],
-                task_id=move.task_id,
-                slot=move.slot,
-                source=hosts.get(move.source, move.source),
-                target=hosts.get(move.target, move.target),
-                reason=move.reason,
-            )
-            for move in moves
-        ],
-        left_alone=[LeftAlone(service=names[id_], reason=reason) for id_, reason in left.items()],
-    )
+    planned = [
+        PlannedMove(
+            service=names[move.service_id],
+            task_id=move.task_id,
+            slot=move.slot,
+            source=hosts.get(move.source, move.source),
+            target=hosts.get(move.target, move.target),
+            reason=move.reason,
+        )
+        for move in moves
+    ]
+    left_alone = [LeftAlone(service=names[id_], reason=reason) for id_, reason in left.items()]
+    answer = RebalanceAnswer(moves=planned, left_alone=left_alone)
     return json_response(answer)
 
 

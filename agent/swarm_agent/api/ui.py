@@ -128,9 +128,8 @@ async def _traffic(context: LocalContext, view: View, term: str) -> TrafficChart
 
     routers = view.find(Node, router="yes")
     histories = await asyncio.gather(*map(ask, routers))
-    return await asyncio.to_thread(
-        charts, list(zip((host_name(view, node.id) for node in routers), histories, strict=True))
-    )
+    hosts = [host_name(view, node.id) for node in routers]
+    return await asyncio.to_thread(charts, list(zip(hosts, histories, strict=True)))
 
 
 @contextlib.asynccontextmanager

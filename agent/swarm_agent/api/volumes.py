@@ -97,9 +97,8 @@ async def move(context: Context) -> Response:
 
 
 async def cancel_move(context: Context) -> Response:
-    return json_response(
-        await context.store.update(lambda tx: listing.describe(tx, commands.cancel_move(tx, context.term)))
-    )
+    info = await context.store.update(lambda tx: listing.describe(tx, commands.cancel_move(tx, context.term)))
+    return json_response(info)
 
 
 async def adopt(context: Context) -> Response:

@@ -135,9 +135,8 @@ async def pump(remote: WebSocket, sock: socket.socket) -> None:
     line = remote.get_extra_info("socket")  # a closed TLS transport raises AttributeError, so ask only now
     write_closed = asyncio.Event()  # the remote's direction has ended, or the socket accepts no more
     try:
-        results = await race(
-            _out(remote, line, sock, write_closed), _in(remote, sock, write_closed), until_dead(line, DEAD_AFTER)
-        )
+        directions = (_out(remote, line, sock, write_closed), _in(remote, sock, write_closed))
+        results = await race(*directions, until_dead(line, DEAD_AFTER))
     finally:
         sock.close()
         with contextlib.suppress(ConnectionError, aiohttp.ClientError):

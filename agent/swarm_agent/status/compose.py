@@ -51,12 +51,11 @@ def compose(view: Reader, service: Service, *, redact: bool = False) -> str:
         "configs": [_file(one.config_name, one.file) for one in container.configs],
         "deploy": _deploy(spec),
     }
+    volumes = [one.source for one in container.mounts if one.source and one.type in ("", "volume")]
     document = {
         "services": {spec.name: body},
         "networks": {name: {"external": True} for name in names.values()},
-        "volumes": {
-            one.source: {"external": True} for one in container.mounts if one.source and one.type in ("", "volume")
-        },
+        "volumes": {name: {"external": True} for name in volumes},
         "secrets": {one.secret_name: {"external": True} for one in container.secrets},
         "configs": {one.config_name: {"external": True} for one in container.configs},
     }
@@ -66,12 +65,9 @@ def compose(view: Reader, service: Service, *, redact: bool = False) -> str:
 def _without_commands(container: specs.ContainerSpec) -> specs.ContainerSpec:
     """A command may hold a value that is no longer stored, so all of it is hidden."""
     check = container.healthcheck
-    return replace(
-        container,
-        command=[HIDDEN] if container.command else [],
-        args=[HIDDEN] if container.args else [],
-        healthcheck=replace(check, test=[check.test[0], HIDDEN]) if check and check.test[1:] else check,
-    )
+    command = [HIDDEN] if container.command else []
+    healthcheck = replace(check, test=[check.test[0], HIDDEN]) if check and check.test[1:] else check
+    return replace(container, command=command, args=[HIDDEN] if container.args else [], healthcheck=healthcheck)
 
 
 def _without_values(labels: Mapping[str, str]) -> dict[str, str]:

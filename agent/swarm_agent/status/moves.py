@@ -26,10 +26,6 @@ def find_problems(view: Reader, now: int) -> Iterator[Problem]:
     for stack, names in records.items():
         if is_locked(view, stack, now):
             continue
-        yield Problem(
-            kind="cluster",
-            id=f"move-{stack}",
-            name=f"stack {stack}",
-            text="its move from Compose is unfinished",
-            reason=f"deploy it again; to stay with Compose, run swarm docker config rm {' '.join(sorted(names))}",
-        )
+        text = "its move from Compose is unfinished"
+        reason = f"deploy it again; to stay with Compose, run swarm docker config rm {' '.join(sorted(names))}"
+        yield Problem(kind="cluster", id=f"move-{stack}", name=f"stack {stack}", text=text, reason=reason)

@@ -125,13 +125,8 @@ def _left_behind(view: Reader, service: Service) -> Problem | None:
     first = next((warning for warning in warnings_of(view, service) if warning.left), None)
     if first is None:
         return None
-    return Problem(
-        kind="data",
-        id=service.id,
-        name=service.spec.name,
-        text="it has left its data on another host",
-        reason=first.text,
-    )
+    text = "it has left its data on another host"
+    return Problem(kind="data", id=service.id, name=service.spec.name, text=text, reason=first.text)
 
 
 def _move(volume: Volume | None, info: VolumeInfo) -> MoveRow | None:

@@ -42,10 +42,9 @@ def admit(view: Reader, key_id: str, now: str) -> AccessKey:
     if key is None:
         raise KeyRefused("this access key was removed; an administrator can add it with `swarm access add`")
     if key.expires_at and parse_rfc3339(key.expires_at) <= parse_rfc3339(now):
-        raise KeyRefused(
-            f"the access key {key.name} expired at {key.expires_at[:19].replace('T', ' ')} UTC",
-            remedy=f"an administrator can renew it with `swarm access grant {key.name} --expires 90d`",
-        )
+        expiry = key.expires_at[:19].replace("T", " ")
+        remedy = f"an administrator can renew it with `swarm access grant {key.name} --expires 90d`"
+        raise KeyRefused(f"the access key {key.name} expired at {expiry} UTC", remedy=remedy)
     return replace(key, grant=_widen_grant(view, key.grant))
 
 

@@ -37,9 +37,8 @@ class ImageRefused(Forbidden):
             f"{CHECK_NAME} and the registry login. An administrator can allow the cluster's copy with "
             f"--allow {self._grant}"
         )
-        super().__init__(
-            f"the access key {context.key.name} cannot use image {reference[:300]}: {reason.rstrip('.')}. {advice}"
-        )
+        refusal = f"the access key {context.key.name} cannot use image {reference[:300]}"
+        super().__init__(f"{refusal}: {reason.rstrip('.')}. {advice}")
 
     def answer(self) -> dict[str, str]:
         return {**super().answer(), "grant": self._grant}

@@ -51,21 +51,17 @@ def create_attachment(tx: Tx, task_id: str, node_id: str, term: str, address: st
     network = find(tx, Network, term)
     if not network.spec.attachable or network.spec.ingress:
         raise PermissionDenied(f"network {network.spec.name} not manually attachable")
-    held = sum(
-        is_attachment(task) and task.spec.networks[0].target == network.id for task in tx.find(Task, node_id=node_id)
-    )
+    attachments = filter(is_attachment, tx.find(Task, node_id=node_id))
+    held = sum(task.spec.networks[0].target == network.id for task in attachments)
     if held >= MAX_ATTACHMENTS:
         raise PermissionDenied(
             f"this host has {held} containers on network {network.spec.name} that belong to no service"
         )
+    networks = [NetworkAttachmentConfig(target=network.id)]
     task = Task(
         id=task_id,
         node_id=node_id,
-        spec=TaskSpec(
-            runtime=RUNTIME,
-            network_attachment_spec=NetworkAttachmentSpec(),
-            networks=[NetworkAttachmentConfig(target=network.id)],
-        ),
+        spec=TaskSpec(runtime=RUNTIME, network_attachment_spec=NetworkAttachmentSpec(), networks=networks),
         status=TaskStatus(timestamp=tx.now, state=TaskState.NEW, message="created"),
         desired_state=TaskState.RUNNING,
         wanted_address=address,

@@ -117,11 +117,9 @@ class ImageCalls:
         if not chosen:
             return ImageOffer(reason=found.reason, is_undecided=found.is_undecided)
         nodes = self._ready()
-        return ImageOffer(
-            ticket=tickets.issue(cluster.row_key, node_id, "image", found.image, time.time()),
-            exact=digest_in(reference) == found.image,
-            sources=[Source(id_, nodes[id_].display_name, nodes[id_].status.addr) for id_ in chosen if id_ != node_id],
-        )
+        ticket = tickets.issue(cluster.row_key, node_id, "image", found.image, time.time())
+        sources = [Source(id_, nodes[id_].display_name, nodes[id_].status.addr) for id_ in chosen if id_ != node_id]
+        return ImageOffer(ticket=ticket, exact=digest_in(reference) == found.image, sources=sources)
 
     async def _choose(
         self, node_id: str, wanted: Wanted, asked: ImageRequest, record: ImageRecord

@@ -43,9 +43,8 @@ def write(cluster: str, alerts: Iterable[Alert]) -> Notification:
     first, *others = new or ended
     more = f" (and {len(others)} more)" if others else ""
     if still_open := len(ordered) - len(new) - len(ended):
-        parts.append(
-            f"{format_count(still_open, 'earlier problem is', 'earlier problems are')} open; see `swarm status`."
-        )
+        earlier = format_count(still_open, "earlier problem is", "earlier problems are")
+        parts.append(f"{earlier} open; see `swarm status`.")
     title = f"[{cluster}] {'' if new else 'Ended: '}{prefix_name(first.name, first.text)}{more}"
     kind = "success" if not new else "failure" if first.severity == "bad" else "warning"
     return Notification(_line(title), "\n\n".join(parts), kind)
@@ -71,11 +70,8 @@ def _paragraph(alike: Sequence[Alert]) -> str:
     more = f" and {len(names) - MAX_NAMES} more" if len(names) > MAX_NAMES else ""
     head = prefix_name(", ".join(names[:MAX_NAMES]) + more, first.text)
     if first.ended:
-        lines = [
-            f"Ended: {head}",
-            first.reason,
-            f"Noticed at {_minute(first.raised)}, resolved by {_minute(first.ended)}.",
-        ]
+        period = f"Noticed at {_minute(first.raised)}, resolved by {_minute(first.ended)}."
+        lines = [f"Ended: {head}", first.reason, period]
     else:
         lines = [head, first.reason, _REMEDIES.get(first.kind, "").replace("{}", shlex.quote(first.name))]
     return "\n".join(map(_line, filter(None, lines)))

@@ -119,14 +119,8 @@ def _explain_task(facts: ClusterFacts, task: Task, now: int) -> Explanation:
         attempts = f" (max attempts: {policy.max_attempts})" if policy.max_attempts else ""
         sentences.append(f"the task will not be replaced: its restart policy is {policy.condition}{attempts}")
     sentences.append(f"reason for creation: {why_made(facts, task, before.get(task.id))}")
-    return Explanation(
-        kind="task",
-        id=task.id,
-        name=task.name,
-        facts=sentences,
-        nodes=nodes,
-        story=_story(facts, history, before),
-    )
+    story = _story(facts, history, before)
+    return Explanation(kind="task", id=task.id, name=task.name, facts=sentences, nodes=nodes, story=story)
 
 
 def _is_given_up(service: Service | None, task: Task, history: Sequence[Task]) -> bool:
@@ -278,14 +272,9 @@ def _explain_service(facts: ClusterFacts, service: Service, now: int) -> Explana
         sentences.append(f"{format_count(count, 'task')}: {reason}")
     sample = next((task for task in waiting if _waits_for_node(task)), None)
     replaced = [task for task in tasks if task.cause not in ("", Cause.SCALE)]
-    return Explanation(
-        kind="service",
-        id=service.id,
-        name=service.spec.name,
-        facts=sentences,
-        nodes=_verdicts(facts, sample) if sample is not None else [],
-        story=_story(facts, replaced, predecessors(slots.values())),
-    )
+    nodes = _verdicts(facts, sample) if sample is not None else []
+    story = _story(facts, replaced, predecessors(slots.values()))
+    return Explanation(kind="service", id=service.id, name=service.spec.name, facts=sentences, nodes=nodes, story=story)
 
 
 def _counts(service: Service, live: Sequence[Task]) -> str:
@@ -307,10 +296,8 @@ def _schedule_facts(service: Service, now: int) -> list[str]:
         return []
     following = plan.next_after(now)
     last = service.job_status.last_execution if service.job_status is not None else ""
-    return [
-        f"schedule {service.spec.labels[CRON]!r} ({plan.zone}): "
-        f"next run {rfc3339(following) if following else 'on demand'}, last run {last or 'none yet'}"
-    ]
+    next_run = rfc3339(following) if following else "on demand"
+    return [f"schedule {service.spec.labels[CRON]!r} ({plan.zone}): next run {next_run}, last run {last or 'none yet'}"]
 
 
 # --- a node ----------------------------------------------------------------------------------------------------------
@@ -325,9 +312,8 @@ def _explain_node(facts: ClusterFacts, node: Node) -> Explanation:
         why = f": {node.status.message}" if node.status.message else ""
         sentences.append(f"the node is down{why}; the cluster replaces its tasks")
     elif node.status.state != "ready":
-        sentences.append(
-            f"the node's state is {node.status.state or 'unknown'}: it has not reported to this leader yet"
-        )
+        state = node.status.state or "unknown"
+        sentences.append(f"the node's state is {state}: it has not reported to this leader yet")
     elif is_drained(node):
         sentences.append("the node is drained: it gets no new tasks, and the cluster moves its tasks to other nodes")
     elif is_paused(node):
@@ -338,10 +324,8 @@ def _explain_node(facts: ClusterFacts, node: Node) -> Explanation:
         sentences.append("the node accepts new tasks")
     sentences += _faults(facts, [node.id], here)
     counts = Counter(task.node_id for task in facts.tasks if is_live(task) and not has_ended(task))
-    sentences.append(
-        f"{format_count(counts[node.id], 'task')} should run on the node, "
-        f"and {format_count(leaving, 'is', 'are')} stopping"
-    )
+    assigned = format_count(counts[node.id], "task")
+    sentences.append(f"{assigned} should run on the node, and {format_count(leaving, 'is', 'are')} stopping")
     loads = sorted(counts[node_id] for node_id in facts.nodes)
     if len(loads) > 1:
         span = f"{loads[0]} to {format_count(loads[-1], 'task')}"

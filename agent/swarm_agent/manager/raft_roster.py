@@ -44,12 +44,9 @@ def plan(nodes: list[Node], status: Status) -> RosterPlan:
     members = {member.id: member for member in status.members}
     managers = [node for node in nodes if node.raft_id or node.manager_status is not None]
     by_raft_id = {node.raft_id: node for node in managers if node.raft_id}
-    surplus = [
-        member
-        for member in status.members
-        # A learner without a node is joining. Its node object follows when it has caught up.
-        if member.voter and not _shall_manage(by_raft_id.get(member.id)) and can_remove(member.id, status)
-    ]
+    # A learner without a node is joining. Its node object follows when it has caught up.
+    voters = [member for member in status.members if member.voter]
+    surplus = [it for it in voters if not _shall_manage(by_raft_id.get(it.id)) and can_remove(it.id, status)]
     remove = next((member.id for member in surplus if member.id != status.id), 0)
     must_go = any(member.id == status.id for member in surplus)
     changed = tuple(fresh for node in managers if (fresh := _with_status(node, members, status)) != node)
@@ -94,14 +91,9 @@ def _with_status(node: Node, members: dict[int, MemberStatus], status: Status) -
     if not member.voter:
         return node
     reachable = member.active or member.id == status.id
-    return replace(
-        node,
-        manager_status=ManagerStatus(
-            leader=member.id == status.leader,
-            reachability=REACHABLE if reachable else UNREACHABLE,
-            addr=member.address,
-        ),
-    )
+    reachability = REACHABLE if reachable else UNREACHABLE
+    observed = ManagerStatus(leader=member.id == status.leader, reachability=reachability, addr=member.address)
+    return replace(node, manager_status=observed)
 
 
 class RaftRoster(SingleLoop):

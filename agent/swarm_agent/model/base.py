@@ -128,11 +128,8 @@ def decode(kind: type[T], body: bytes) -> T:
 
 @functools.cache
 def _internal_defaults(kind: type[msgspec.Struct]) -> dict[str, Any]:
-    return {
-        field.name: field.default if field.default_factory is msgspec.NODEFAULT else field.default_factory()
-        for field in msgspec.structs.fields(kind)
-        if field.encode_name.startswith("_")
-    }
+    private = [field for field in msgspec.structs.fields(kind) if field.encode_name.startswith("_")]
+    return {it.name: it.default if it.default_factory is msgspec.NODEFAULT else it.default_factory() for it in private}
 
 
 def public(obj: T) -> T:

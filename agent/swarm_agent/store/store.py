@@ -258,12 +258,8 @@ class Store:
         own = self._proposed
         entry, tasks = own[1:] if own is not None and own[0] == data else (decode_entry(data), {})
         if entry.base != self._tables.index:
-            log.error(
-                "skipped entry %d: its base index is %d, but the store is at %d",
-                index,
-                entry.base,
-                self._tables.index,
-            )
+            current = self._tables.index
+            log.error("skipped entry %d: its base index is %d, but the store is at %d", index, entry.base, current)
             self._skipped += 1
             return
         self._view = None

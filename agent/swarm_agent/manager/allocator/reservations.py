@@ -36,12 +36,8 @@ def addresses(obj: Claimant) -> list[tuple[str, int]]:
     if isinstance(obj, Task):
         if obj.status.state.is_terminal:
             return []
-        own = [
-            (each.network.id, to_int(text))
-            for each in obj.networks_attachments
-            for text in each.addresses
-            if ":" not in text
-        ]
+        attached = ((each.network.id, text) for each in obj.networks_attachments for text in each.addresses)
+        own = [(network_id, to_int(text)) for network_id, text in attached if ":" not in text]
         return own + (_vips(obj.endpoint) if obj.endpoint is not None else [])
     if isinstance(obj, Service):
         return _vips(obj.endpoint)

@@ -96,11 +96,9 @@ def select_backups_to_store(state: BackupState, volume: Volume, listed: list[Sna
     """Return the few backups of one place that a recovery may take or name."""
     files = [it for it in listed if not it.dump]
     others = [it for it in listed if not _is_own(state, volume, it)]
-    chosen = (
-        find_newest_backup(state, volume, listed),
-        find_newest_backup(state, volume, files),
-        *newest_first(others)[:1],
-    )
+    newest_listed = find_newest_backup(state, volume, listed)
+    newest_files = find_newest_backup(state, volume, files)
+    chosen = (newest_listed, newest_files, *newest_first(others)[:1])
     return newest_first({it.id: it for it in chosen if it is not None}.values())
 
 

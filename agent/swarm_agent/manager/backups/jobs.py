@@ -76,10 +76,8 @@ def begin_job(tx: Tx, volume: Volume, job: Job) -> None:
     if state.job is not None and not state.job.gives_way:
         host = records.hostname(tx, state.job.node_id)
         if not is_lost(tx, state.job.node_id):
-            raise HasJob(
-                f"volume {volume.name} is busy with a {state.job.action} on {host}; "
-                f"wait, or end it with swarm volume backup {volume.name} --cancel"
-            )
+            remedy = f"wait, or end it with swarm volume backup {volume.name} --cancel"
+            raise HasJob(f"volume {volume.name} is busy with a {state.job.action} on {host}; {remedy}")
         state = end_job(state, tx.now, f"{host} is down")
     with refusing(f"cannot open the backups of volume {volume.name}: ", Conflict):
         plans.access(tx, places.find_plan(state, job.repository), volume.name)
@@ -129,11 +127,8 @@ def start_backup(
             tx.update(replace(state, saved_with=others, former_keep=None if expire_now else state.former_keep))
     for member in group:
         # A repository that has held backups and is gone, as after a failed mount, must not be replaced silently.
-        begin_job(
-            tx,
-            member,
-            replace(job, may_create=init or places.may_be_missing(require_state(tx, member), volume.hostname)),
-        )
+        may_create = init or places.may_be_missing(require_state(tx, member), volume.hostname)
+        begin_job(tx, member, replace(job, may_create=may_create))
     return Started(job=job.id, volumes=[member.name for member in group], hostname=volume.hostname)
 
 
@@ -199,9 +194,8 @@ def cancel_job(tx: Tx, volume: Volume) -> None:
     if job is None:
         raise Conflict(f"volume {volume.name} has no running backup or restore")
     if job.committed:
-        raise Conflict(
-            f"the restore cannot be cancelled: volume {job.to or volume.name} has already switched to the restored data"
-        )
+        target = job.to or volume.name
+        raise Conflict(f"the restore cannot be cancelled: volume {target} has already switched to the restored data")
     for state in tx.find(BackupState, node_id=job.node_id):
         if state.job is not None and state.job.id == job.id:
             tx.update(replace(end_job(state, tx.now, "a user cancelled it"), retry_at=""))

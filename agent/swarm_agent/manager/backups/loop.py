@@ -99,9 +99,8 @@ class BackupLoop(SingleLoop):
             state = passwords.track_password_change(known, state)
         state = former_keep.remember_rules(tx, known, state)
         progress = self._find_progress(state.job)
-        state = steps.follow_job(
-            tx, state, volume, None if self._is_early(state, volume, progress) else progress, self._rng
-        )
+        timely_progress = None if self._is_early(state, volume, progress) else progress
+        state = steps.follow_job(tx, state, volume, timely_progress, self._rng)
         state = self._apply_reports(tx, state, volume)
         return tx.update(state) if state != known else known
 

@@ -122,9 +122,8 @@ def _is_busy(view: Reader, setting: Offsite, state: BackupState) -> bool:
         return True
     if state.id == STATE and offsite_steps.needs_state_backup(view, state):
         is_running = state.job is not None and state.job.action is not JobAction.COPY
-        is_coming = copy.asked != offsite_steps.make_request_id(view, state) or (
-            bool(state.retry_at) and not state.failures
-        )
+        awaits_retry = bool(state.retry_at) and not state.failures
+        is_coming = copy.asked != offsite_steps.make_request_id(view, state) or awaits_retry
         if is_running or is_coming:
             return True
     awaits_first_state = phase is Phase.NO_BACKUP and state.id == STATE

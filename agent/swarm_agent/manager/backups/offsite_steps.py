@@ -145,9 +145,8 @@ def _finish_job(view: Reader, state: BackupState, result: PartResult, error: str
     if error:
         return replace(copy, error=error)
     checked_at = now if copy.job_checks else copy.checked_at
-    return replace(
-        copy, error="", checked_at=checked_at, behind_since="", writer=offsite.require_setting(view).writers[-1]
-    )
+    writer = offsite.require_setting(view).writers[-1]
+    return replace(copy, error="", checked_at=checked_at, behind_since="", writer=writer)
 
 
 # --- a new job -------------------------------------------------------------------------------------------------------

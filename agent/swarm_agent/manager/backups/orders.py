@@ -73,12 +73,9 @@ def _build_mirroring(view: Reader, state: BackupState, job: Job) -> Mirroring:
         return [Source(id_, it.description.hostname, it.status.addr) for id_ in ids if (it := view.get(Node, id_))]
 
     needed = job.snapshot or state.last
-    return Mirroring(
-        identity=state.identity,
-        needed=needed.id if needed and not needed.offsite else "",
-        holders=list_hosts(job.holders),
-        keepers=list_hosts(job.keepers),
-    )
+    needed_id = needed.id if needed and not needed.offsite else ""
+    holders = list_hosts(job.holders)
+    return Mirroring(identity=state.identity, needed=needed_id, holders=holders, keepers=list_hosts(job.keepers))
 
 
 def _list_job_grants(view: Reader, node: Node) -> list[RepositoryGrant]:

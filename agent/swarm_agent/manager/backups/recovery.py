@@ -54,9 +54,8 @@ def _list_lost_volumes(view: Reader, term: str) -> list[Volume]:
     if not lost and not nodes:
         raise NotFound(f"node {term} not found, and no volume names it as its owner")
     if not lost and not any(map(node_is_lost, nodes)):
-        raise Conflict(
-            f"node {term} is not down", remedy="move its volumes with swarm volume move, which loses nothing"
-        )
+        remedy = "move its volumes with swarm volume move, which loses nothing"
+        raise Conflict(f"node {term} is not down", remedy=remedy)
     return [it for it in lost if not previews.find_owner(view, it)]  # a preview ends with its host
 
 
@@ -95,16 +94,14 @@ def _plan_volume(view: Reader, volume: Volume, target_id: str, owners: NewOwners
     warnings += findings.describe_newer(view, state, volume) if state is not None else []
     if state is not None and usable is not None:  # clients compare plans by it
         usable = replace(usable, generation=jobs.apply_restored_generation(state, usable).generation)
-    return replace(
-        entry, snapshot=usable, place=place, lack=_explain_missing_backup(view, volume, usable), warnings=warnings
-    )
+    lack = _explain_missing_backup(view, volume, usable)
+    return replace(entry, snapshot=usable, place=place, lack=lack, warnings=warnings)
 
 
 def _choose_set_backup(view: Reader, volume: Volume) -> sets.SetChoice:
     intact = {partner.name: "" for _, partner in sets.list_partners(view, volume) if _find_intact_node(view, partner)}
-    return sets.choose_backup(
-        view, volume, partial(findings.list_readable_backups, view), intact | sets.find_settled(view, volume)
-    )
+    list_readable = partial(findings.list_readable_backups, view)
+    return sets.choose_backup(view, volume, list_readable, intact | sets.find_settled(view, volume))
 
 
 def _find_readable_copy(view: Reader, volume: Volume, node_id: str, snapshot: Snapshot | None) -> Snapshot | None:
@@ -207,20 +204,16 @@ def _explain_missing_backup(view: Reader, volume: Volume, snapshot: Snapshot | N
         searched = f" in {findings.describe_places(search)}" if search else ""
         return f"no backup of the volume's current data was found{searched}"
     lack = f"its newest backup, of {snapshot.time[:19]}Z, is a dump, which only the database's own tool can load"
-    files = findings.find_newest_backup(
-        state, volume, (it for it in findings.list_readable_backups(view, state, volume) if not it.dump)
-    )
+    readable = findings.list_readable_backups(view, state, volume)
+    files = findings.find_newest_backup(state, volume, (it for it in readable if not it.dump))
     return f"{lack}; its files have an older backup, {findings.format_restore_hint(volume, files)}" if files else lack
 
 
 def _describe_time_mismatch(
     view: Reader, volume: Volume, snapshot: Snapshot | None, in_step: Sequence[str]
 ) -> list[str]:
-    others = [
-        (it.name, _find_newest_backup(view, it))
-        for it in find_group(view, volume)
-        if it.name not in (volume.name, *in_step)
-    ]
+    out_of_step = [it for it in find_group(view, volume) if it.name not in (volume.name, *in_step)]
+    others = [(it.name, _find_newest_backup(view, it)) for it in out_of_step]
     apart = [name for name, theirs in others if snapshot and theirs and theirs.job != snapshot.job]
     return [f"it was not backed up at the same instant as {', '.join(apart)}"] if apart else []
 
@@ -252,10 +245,8 @@ class NewOwners:
         if not node_id or jobs.is_lost(view, node_id):
             raise Conflict(room.no_target(tasks, volume.node_id))
         if home and node_id != home:
-            raise Conflict(
-                f"volume {volume.name} must be restored beside its tasks' other volumes on "
-                f"{records.hostname(view, home)}"
-            )
+            host = records.hostname(view, home)
+            raise Conflict(f"volume {volume.name} must be restored beside its tasks' other volumes on {host}")
         if not home and node_id != owner:
             if refusal := room.refusal(tasks, node_id):
                 raise Conflict(f"{records.hostname(view, node_id)} cannot run the tasks of {volume.name}: {refusal}")

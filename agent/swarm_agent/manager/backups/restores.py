@@ -167,11 +167,9 @@ def _check_in_place(tx: Tx, volume: Volume, snapshot: Snapshot, request: VolumeR
         raise jobs.Busy(f"volume {volume.name} is moving; try again afterwards")
     if not request.dry_run and request.replace_generation != volume.generation:
         changed = request.replace_generation is not None
-        raise Conflict(
-            f"volume {volume.name} has changed since the restore was confirmed; try again"
-            if changed
-            else f"a restore replaces the data of volume {volume.name}; confirm with ReplaceGeneration"
-        )
+        if changed:
+            raise Conflict(f"volume {volume.name} has changed since the restore was confirmed; try again")
+        raise Conflict(f"a restore replaces the data of volume {volume.name}; confirm with ReplaceGeneration")
     if records.data_is_lost(tx, volume):
         wanted = recovery.find_ready_node(tx, request.node).id if request.node else ""
         return recovery.find_ready_node(tx, recovery.NewOwners(tx, parse_rfc3339(tx.now)).choose(volume, wanted))
@@ -193,11 +191,9 @@ def _list_warnings(view: Reader, volume: Volume, state: BackupState, snapshot: S
         names = ", ".join(it.name for it in others)
         found.append(f"the other volumes of its tasks keep their current data: {names}")
     found += recovery.describe_failed_proof(view, volume, snapshot)
-    return found + (
-        recovery.list_newer_data_warnings(view, volume, snapshot)
-        if records.data_is_lost(view, volume)
-        else _describe_missing_last(state)
-    )
+    if records.data_is_lost(view, volume):
+        return found + recovery.list_newer_data_warnings(view, volume, snapshot)
+    return found + _describe_missing_last(state)
 
 
 def _describe_missing_last(state: BackupState) -> list[str]:

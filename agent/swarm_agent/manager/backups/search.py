@@ -55,13 +55,9 @@ def start_search(tx: Tx, volume: Volume, reader: Node, rng: random.Random) -> St
     state = jobs.require_state(tx, volume)
     search = state.search
     if search is None or not search.is_running:
-        search = BackupSearch(
-            id=new_id(rng),
-            generation=volume.generation,
-            last=state.last.job if state.last is not None else "",
-            places=list(_list_places(tx, state, reader)),
-            is_running=True,
-        )
+        last = state.last.job if state.last is not None else ""
+        places = list(_list_places(tx, state, reader))
+        search = BackupSearch(id=new_id(rng), generation=volume.generation, last=last, places=places, is_running=True)
         tx.update(replace(state, search=search))
         advance_search(tx, volume, rng)
     return Started(job=search.id, volumes=[volume.name], hostname=records.hostname(tx, reader.id))

@@ -157,9 +157,8 @@ def _finish_job(
         answer = replace(result, copy_error=sanitize_text(result.copy_error))
         state = search.record_answer(tx, state, volume, job, listed, answer)
     if job.offsite and job.action is JobAction.LIST:
-        return jobs.end_job(
-            replace(state, offsite=record_offsite_list(tx, offsite.get_copy(state), result)), tx.now, error
-        )
+        copy = record_offsite_list(tx, offsite.get_copy(state), result)
+        return jobs.end_job(replace(state, offsite=copy), tx.now, error)
     if state.plan.repository == CLUSTER and _ID.fullmatch(result.identity) and not job.repository:
         state = replace(state, identity=result.identity)
     if result.snapshots is not None and not job.repository:

@@ -53,10 +53,8 @@ def add(
         if not may_replace:
             raise Conflict(f"access key {before.name} exists; give --replace to change its {'; '.join(changes)}")
     if wanted.expires_at and wanted.expires_at <= tx.now:
-        raise BadRequest(
-            f"the key's expiry time {_shown(wanted.expires_at)} is in the past",
-            remedy="give a later time with --expires",
-        )
+        expiry = _shown(wanted.expires_at)
+        raise BadRequest(f"the key's expiry time {expiry} is in the past", remedy="give a later time with --expires")
     others = [key for key in tx.all(AccessKey) if key is not before]
     for other in others:
         if other.public_key == wanted.public_key:  # sshd would use the first line only

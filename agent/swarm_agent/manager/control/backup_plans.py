@@ -89,9 +89,8 @@ def _plan(view: Reader, spec: ServiceSpec) -> BackupPlan | None:
 
 
 def _names(spec: ServiceSpec, plan: BackupPlan, slot: int) -> tuple[str, ...]:
-    return tuple(
-        sorted({volume_labels.name_of(mount, spec.name, slot) for mount in list_covered_mounts(spec, plan)} - {""})
-    )
+    names = {volume_labels.name_of(mount, spec.name, slot) for mount in list_covered_mounts(spec, plan)}
+    return tuple(sorted(names - {""}))
 
 
 def access(view: Reader, plan: BackupPlan, name: str) -> Access:
@@ -163,9 +162,8 @@ def _check_client(spec: ServiceSpec) -> None:
 def _check_mounts(spec: ServiceSpec, plan: BackupPlan) -> None:
     mounts = list_covered_mounts(spec, plan)
     if not volume_labels.is_managed(spec.labels):
-        raise ValueError(
-            f"only managed volumes are backed up; add the label {volume_labels.LABEL}={volume_labels.MANAGED}"
-        )
+        label = f"{volume_labels.LABEL}={volume_labels.MANAGED}"
+        raise ValueError(f"only managed volumes are backed up; add the label {label}")
     if missing := sorted(set(plan.targets) - {mount.target for mount in mounts}):
         raise ValueError(f"label {backup_labels.VOLUMES}: the service mounts no managed volume at {missing[0]}")
     if not mounts:

@@ -41,7 +41,5 @@ def _check(view: Reader, limit: limits.Limit, amount: int) -> None:
     most = limit.under(view.cluster_labels())
     if amount > most:
         name = limit.label.removeprefix(limits.LABEL_PREFIX)
-        raise InvalidArgument(
-            f"the cluster would have {amount:,} {name}, but the limit is {most:,}",
-            remedy=f"to raise it, run: swarm limits {name} NUMBER",
-        )
+        remedy = f"to raise it, run: swarm limits {name} NUMBER"
+        raise InvalidArgument(f"the cluster would have {amount:,} {name}, but the limit is {most:,}", remedy=remedy)

@@ -161,6 +161,7 @@ def report(view: Reader) -> EncryptionReport:
     public = [f"{entry.hostname} ({entry.address})" for entry in entries if is_public(entry.address)]
     is_exposed = bool(public) and len(nodes) > 1 and goal is EncryptionStage.OFF
     blocked = "; ".join(_blocked(cluster, nodes)[:MAX_NAMES])
+    exposure = f"containers' traffic crosses the internet in clear text to {format_names(public)}" if is_exposed else ""
     return EncryptionReport(
         setting=cluster.spec.labels.get(LABEL, ""),
         stage=stage,
@@ -169,9 +170,7 @@ def report(view: Reader) -> EncryptionReport:
         waiting_for=waiting,
         problems=sorted(f"{trouble.text}: {trouble.reason}" for trouble in troubles(view)),
         blocked=f"{blocked}: {_opening(cluster.data_path_port or DEFAULT_DATA_PATH_PORT)}" if blocked else "",
-        warning=f"containers' traffic crosses the internet in clear text to {format_names(public)}"
-        if is_exposed
-        else "",
+        warning=exposure,
         refusal=_refusal(nodes) if goal is EncryptionStage.OFF else "",
     )
 

@@ -34,10 +34,8 @@ def require(view: Reader, level: int, feature: str) -> None:
         return
     behind = sorted(_name(node) for node in view.all(Node) if levels.of_node(node) < level)
     advice = f"upgrade the agent on {format_names(behind)}"
-    raise FailedPrecondition(
-        f"{feature} needs feature level {level}, but the cluster has level {have}: "
-        + (advice if behind else "the level rises when all nodes have connected to the leader; try again")
-    )
+    remedy = advice if behind else "the level rises when all nodes have connected to the leader; try again"
+    raise FailedPrecondition(f"{feature} needs feature level {level}, but the cluster has level {have}: {remedy}")
 
 
 def format_names(names: list[str]) -> str:

@@ -88,11 +88,8 @@ def describe_maintenance(view: Reader, record: Maintenance | None) -> Maintenanc
     if record is None:
         return MaintenanceStatus()
     specs = (service.spec for service in view.all(Service) if service.spec.labels.get(STACK) == record.id)
-    warnings = sorted(
-        f"the published ports of service {spec.name} stay open during maintenance"
-        for spec in specs
-        if ports.is_open_to_visitors(spec)
-    )
+    exposed = [spec.name for spec in specs if ports.is_open_to_visitors(spec)]
+    warnings = sorted(f"the published ports of service {name} stay open during maintenance" for name in exposed)
     if record.settings.allow and (trust := settings_of(view)[0].too_much_trust):
         warnings.append(trust)
     return MaintenanceStatus(True, record.created_at, record.user, record.settings, warnings)

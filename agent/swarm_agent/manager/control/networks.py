@@ -218,6 +218,5 @@ def _is_wanted(tx: Tx, task: Task) -> bool:
 
 
 def _uses(task: Task, network_id: str) -> bool:
-    return any(config.target == network_id for config in task.spec.networks) or any(
-        attachment.network.id == network_id for attachment in task.networks_attachments
-    )
+    is_in_spec = any(config.target == network_id for config in task.spec.networks)
+    return is_in_spec or any(attachment.network.id == network_id for attachment in task.networks_attachments)

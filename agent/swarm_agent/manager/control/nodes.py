@@ -116,11 +116,8 @@ def remove_node(
 def _blacklist(cluster: Cluster, node_id: str, now: str) -> dict[str, str]:
     """The certificate blacklist with this node added and long-expired entries removed."""
     present = times.parse_rfc3339(now)
-    kept = {
-        id_: until
-        for id_, until in cluster.blacklisted.items()
-        if times.parse_rfc3339(until) + CERTIFICATE_GRACE > present
-    }
+    cutoff = present - CERTIFICATE_GRACE
+    kept = {id_: until for id_, until in cluster.blacklisted.items() if times.parse_rfc3339(until) > cutoff}
     # The node's certificate may have been issued under a longer expiry setting.
     expiry = max(cluster.spec.ca_config.node_cert_expiry, CERT_EXPIRY)
     return {**kept, node_id: times.rfc3339(present + expiry)}

@@ -48,13 +48,10 @@ def normalize_task(task: specs.TaskSpec) -> specs.TaskSpec:
     _not_negative(task.force_update, "TaskTemplate.ForceUpdate")
     if task.container_spec is None:
         raise BadRequest("mismatched Runtime and *Spec fields")
-    return replace(
-        task,
-        container_spec=_container(task.container_spec),
-        restart_policy=_restart(task.restart_policy),
-        placement=_placement(task.placement),
-        runtime="container",
-    )
+    container = _container(task.container_spec)
+    restart = _restart(task.restart_policy)
+    placement = _placement(task.placement)
+    return replace(task, container_spec=container, restart_policy=restart, placement=placement, runtime="container")
 
 
 def _container(spec: specs.ContainerSpec) -> specs.ContainerSpec:

@@ -121,9 +121,8 @@ def with_root_of(cluster: Cluster, ca: CAConfig, now: datetime.datetime) -> Clus
             "provide the current certificate with its key first"
         )
     cross_signed = Authority(cluster.ca_cert, cluster.ca_key).cross_sign(root.cert)
-    return _with_derived_fields(
-        replace(cluster, next_ca_cert=root.cert, next_ca_key=root.key, cross_signed=cross_signed)
-    )
+    rotating = replace(cluster, next_ca_cert=root.cert, next_ca_key=root.key, cross_signed=cross_signed)
+    return _with_derived_fields(rotating)
 
 
 def _check_signer(cluster: Cluster, ca: CAConfig) -> None:
@@ -136,9 +135,8 @@ def _check_signer(cluster: Cluster, ca: CAConfig) -> None:
 def is_complete(cluster: Cluster, nodes: Iterable[Node]) -> bool:
     """True when every node has reported a certificate issued by the next root."""
     wanted = cluster.tls_info.cert_issuer_public_key
-    return bool(cluster.next_ca_cert) and all(
-        node.description.tls_info.cert_issuer_public_key == wanted for node in nodes
-    )
+    issuers = (node.description.tls_info.cert_issuer_public_key for node in nodes)
+    return bool(cluster.next_ca_cert) and all(issuer == wanted for issuer in issuers)
 
 
 def completed(cluster: Cluster, rng: random.Random) -> Cluster:
@@ -152,16 +150,11 @@ def completed(cluster: Cluster, rng: random.Random) -> Cluster:
 def tls_info(trusted: str, wanted: str) -> NodeTLSInfo:
     """The TLS info for GET /swarm: the trusted root and the issuer."""
     subject, key = authority.issuer_info(wanted)
-    return NodeTLSInfo(
-        trust_root=trusted,
-        cert_issuer_subject=base64.b64encode(subject).decode(),
-        cert_issuer_public_key=base64.b64encode(key).decode(),
-    )
+    issuer_subject = base64.b64encode(subject).decode()
+    issuer_key = base64.b64encode(key).decode()
+    return NodeTLSInfo(trust_root=trusted, cert_issuer_subject=issuer_subject, cert_issuer_public_key=issuer_key)
 
 
 def _with_derived_fields(cluster: Cluster) -> Cluster:
-    return replace(
-        cluster,
-        root_rotation_in_progress=bool(cluster.next_ca_cert),
-        tls_info=tls_info(cluster.ca_cert, cluster.wanted_root[0]),
-    )
+    info = tls_info(cluster.ca_cert, cluster.wanted_root[0])
+    return replace(cluster, root_rotation_in_progress=bool(cluster.next_ca_cert), tls_info=info)

@@ -59,9 +59,8 @@ def list_routed_versions(view: Reader) -> list[tuple[Service, Routing]]:
 def claimants(view: Reader, host: str) -> list[tuple[Service, Routing]]:
     """The versions of services that ask for a name, the strongest claim first."""
     versions = (version for service in view.find(Service, http_host=host) for version in list_versions(service))
-    return sorted(
-        (pair for pair in _with_routing(versions) if host in pair[1].hosts), key=lambda pair: precedence(pair[0])
-    )
+    for_host = [pair for pair in _with_routing(versions) if host in pair[1].hosts]
+    return sorted(for_host, key=lambda pair: precedence(pair[0]))
 
 
 def _with_routing(services: Iterable[Service]) -> list[tuple[Service, Routing]]:

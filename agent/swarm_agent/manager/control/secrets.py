@@ -74,10 +74,8 @@ def remove(tx: Tx, kind: type[S], term: str) -> None:
     obj = find(tx, kind, term)
     users = [service.spec.name for service in tx.all(Service) if obj.id in _references(kind, service)]
     if users:
-        raise InvalidArgument(
-            f"{kind.KIND} '{obj.spec.name}' is in use by the following service{'s' if len(users) > 1 else ''}: "
-            f"{', '.join(users)}"
-        )
+        noun = "services" if len(users) > 1 else "service"
+        raise InvalidArgument(f"{kind.KIND} '{obj.spec.name}' is in use by the following {noun}: {', '.join(users)}")
     if isinstance(obj, Secret):
         routes.check_unused(tx, obj)
         notifications.check_unused(tx, obj)

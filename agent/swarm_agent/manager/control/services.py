@@ -81,17 +81,16 @@ def create_service(
     capacity.check_room(tx, Service)
     capacity.check_tasks(tx, spec)
     scheduled = CRON in spec.labels  # a scheduled job has not run yet
-    return tx.create(
-        Service(
-            id=new_id(rng),
-            spec=spec,
-            endpoint=Endpoint(),  # set by the allocator; stays empty for a service without ports and VIPs
-            job_status=JobStatus(last_execution="" if scheduled else tx.now) if mode_of(spec).is_job else None,
-            scheduled_to=tx.now if scheduled else "",
-            registry_auth=registry_auth,
-            takes_routes_from=routes.list_givers(tx, spec) if shares_routes else [],
-        )
+    service = Service(
+        id=new_id(rng),
+        spec=spec,
+        endpoint=Endpoint(),  # set by the allocator; stays empty for a service without ports and VIPs
+        job_status=JobStatus(last_execution="" if scheduled else tx.now) if mode_of(spec).is_job else None,
+        scheduled_to=tx.now if scheduled else "",
+        registry_auth=registry_auth,
+        takes_routes_from=routes.list_givers(tx, spec) if shares_routes else [],
     )
+    return tx.create(service)
 
 
 def update_service(
@@ -223,6 +222,7 @@ def remove_service(tx: Tx, term: str) -> None:
 def _rolled_back(service: Service, now: str) -> Service:
     if service.previous_spec is None:
         raise FailedPrecondition(f"service {service.id} does not have a previous spec")
+    status = UpdateStatus(state=UpdatePhase.ROLLBACK_STARTED, message="manually requested rollback", started_at=now)
     return replace(
         service,
         spec=service.previous_spec,
@@ -230,9 +230,7 @@ def _rolled_back(service: Service, now: str) -> Service:
         answer_check=None,
         previous_spec=service.spec,
         previous_spec_version=service.spec_version,
-        update_status=UpdateStatus(
-            state=UpdatePhase.ROLLBACK_STARTED, message="manually requested rollback", started_at=now
-        ),
+        update_status=status,
     )
 
 
@@ -296,11 +294,8 @@ def _resolve(view: Reader, config: NetworkAttachmentConfig) -> NetworkAttachment
 
 def unknown_networks(view: Reader, spec: ServiceSpec) -> list[str]:
     """Networks in the spec that the cluster does not have. The API refuses those that are local to a host."""
-    return [
-        network.target
-        for network in spec.task_template.networks
-        if network.target not in predefined.NETWORKS and not candidates(view, Network, network.target)
-    ]
+    targets = [network.target for network in spec.task_template.networks if network.target not in predefined.NETWORKS]
+    return [target for target in targets if not candidates(view, Network, target)]
 
 
 @concerning("Networks")

@@ -35,9 +35,8 @@ def change(tx: Tx, stack: str, request: VariableChanges) -> list[VariableRecord]
     if not _STACK.fullmatch(stack):
         raise BadRequest("a stack's name may have only up to 63 letters, digits, hyphens and underscores")
     if (shared := previews.locate_variables(tx, stack)) != stack:
-        raise BadRequest(
-            "all previews of a project share their variables", remedy=f"use `swarm -p {shared} env set NAME`"
-        )
+        remedy = f"use `swarm -p {shared} env set NAME`"
+        raise BadRequest("all previews of a project share their variables", remedy=remedy)
     for name, value in request.set.items():
         _check(name, value)
     removed = set(request.remove)

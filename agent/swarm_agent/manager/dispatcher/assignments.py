@@ -53,11 +53,8 @@ def heartbeat_period(cluster: Cluster | None) -> float:
 
 def managers(view: Reader) -> list[ManagerPeer]:
     """All managers with their management addresses, in a stable order."""
-    found = [
-        ManagerPeer(node.id, node.manager_status.addr)
-        for node in view.find(Node, manages="yes")
-        if node.manager_status is not None and node.manager_status.addr
-    ]
+    statuses = {node.id: node.manager_status for node in view.find(Node, manages="yes")}
+    found = [ManagerPeer(id_, status.addr) for id_, status in statuses.items() if status is not None and status.addr]
     return sorted(found, key=lambda peer: peer.node_id)
 
 
@@ -233,11 +230,8 @@ class Outbox:
     def _signatures(self, tasks: Iterable[Task]) -> dict[str, bytes]:
         if not self._row_key:
             return {}
-        return {
-            task.id: sign(self._row_key, self._node_id, row_of_task(task))
-            for task in tasks
-            if task.networks_attachments and not task.status.state.is_terminal
-        }
+        attached = (task for task in tasks if task.networks_attachments and not task.status.state.is_terminal)
+        return {task.id: sign(self._row_key, self._node_id, row_of_task(task)) for task in attached}
 
     def _peers(self, node: Node) -> list[PeerRow]:
         """The peer rows that the node announces in gossip, one for each of its network attachments."""

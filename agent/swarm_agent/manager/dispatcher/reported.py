@@ -88,10 +88,8 @@ def description(report: NodeDescription) -> NodeDescription:
         raise ValueError(f"the node's description has {size} bytes, but the limit is {MAX_DESCRIPTION}")
     resources = report.resources
     if not 0 <= resources.nano_cpus <= MAX_CPUS or not 0 <= resources.memory_bytes <= MAX_AMOUNT:
-        raise ValueError(
-            f"the node's resources are out of range: {resources.nano_cpus} NanoCPUs, "
-            f"{resources.memory_bytes} bytes of memory"
-        )
+        amounts = f"{resources.nano_cpus} NanoCPUs, {resources.memory_bytes} bytes of memory"
+        raise ValueError(f"the node's resources are out of range: {amounts}")
     for resource in resources.generic_resources:
         discrete = resource.discrete_resource_spec
         if discrete is not None and not 0 <= discrete.value <= MAX_AMOUNT:

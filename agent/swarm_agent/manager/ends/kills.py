@@ -19,9 +19,8 @@ from .words import advise
 def list_kills(view: Reader, stack: str, since: str) -> RecentKills:
     """Return the kills of a stack, or with "" of all services, that the leader has learnt of since that time."""
     records = view.find(EndRecord, stack=stack) if stack else view.all(EndRecord)
-    kills = [
-        _describe(it.service, it.host, it.facts) for it in records if _was_late(it.facts) and it.updated_at >= since
-    ]
+    late = [it for it in records if _was_late(it.facts) and it.updated_at >= since]
+    kills = [_describe(it.service, it.host, it.facts) for it in late]
     stopping = 0
     for task in view.all(Task):
         if not task.stop_cause or task.updated_at < since or stack not in ("", stack_in(task.service_labels)):

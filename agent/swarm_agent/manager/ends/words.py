@@ -60,9 +60,8 @@ _EVICTIONS = (EndCause.DRAIN, EndCause.REBOOT, EndCause.VOLUME, EndCause.REMOVAL
 def describe_end(facts: EndFacts) -> str:
     """Say what happened to the task or the run."""
     template = _PROBABLY_HOST if facts.cause is EndCause.MEMORY and not facts.memory_limit else TEXTS[facts.cause]
-    text = template.format(
-        code=facts.exit_code, limit=format_size(facts.memory_limit, binary=True), detail=facts.detail
-    )
+    limit = format_size(facts.memory_limit, binary=True)
+    text = template.format(code=facts.exit_code, limit=limit, detail=facts.detail)
     if facts.cause is EndCause.EXIT and facts.exit_code in _SIGNALS:
         text += f" ({_SIGNALS[facts.exit_code]})"
     if facts.lost_process:

@@ -29,12 +29,10 @@ def orders_for(view: Reader, node: Node) -> ImageOrders | None:
     if levels.current(view) < V0_6:
         return None
     keep = {it.image: it.reference for it in sorted(view.find(ImageRecord, node_id=node.id), key=lambda it: it.id)}
-    return ImageOrders(
-        needed=sorted(it.id for it in view.all(ImageRecord)),
-        keep=keep,
-        previewed=sorted(key_of(BUILDS + it.id) for it in view.all(PreviewSetup)),
-        previews=sorted(key_of(BUILDS + it.id) for it in view.all(Preview) if not it.is_removed),
-    )
+    recorded = sorted(it.id for it in view.all(ImageRecord))
+    previewed = sorted(key_of(BUILDS + it.id) for it in view.all(PreviewSetup))
+    previews = sorted(key_of(BUILDS + it.id) for it in view.all(Preview) if not it.is_removed)
+    return ImageOrders(needed=recorded, keep=keep, previewed=previewed, previews=previews)
 
 
 def _changes_orders(view: Reader, change: Change) -> bool:

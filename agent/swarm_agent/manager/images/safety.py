@@ -46,11 +46,9 @@ def survey(view: Reader, stack: str = "", without: str = "") -> list[ImageSafety
     images = by_key(image for user in users for image in needs_of(user)) if stack else needed(view)
     names = services_by_key(services)
     records = [view.get(ImageRecord, key) or ImageRecord(id=key, reference=it) for key, it in images.items()]
-    return [
-        safety_of(view, it, names.get(it.id, []), without)
-        for it in records
-        if it.origin != REGISTRY and (not it.checked or without in ("", *it.engines, *it.spares))
-    ]
+    own = [it for it in records if it.origin != REGISTRY]
+    affected = [it for it in own if not it.checked or without in ("", *it.engines, *it.spares)]
+    return [safety_of(view, it, names.get(it.id, []), without) for it in affected]
 
 
 def services_by_key(services: Iterable[Service]) -> dict[str, list[str]]:

@@ -103,9 +103,8 @@ def _of_service(run: LossSimulation, service: Service) -> Iterator[LossFinding]:
 
 def _of_host_ports(run: LossSimulation, service: Service) -> Iterator[LossFinding]:
     """Such a port answers only on its task's host, and a task that has moved may not return."""
-    moving = [
-        task for task in evacuation.tasks_on(run.before, service, run.nodes[0].id) if mobility.may_move(service, task)
-    ]
+    on_node = evacuation.tasks_on(run.before, service, run.nodes[0].id)
+    moving = [task for task in on_node if mobility.may_move(service, task)]
     ports = sorted({f"{port}/{protocol}" for task in moving for protocol, port in host_ports(task)})
     if ports and any(map(is_running, run.replacements.get(service.id, ()))):
         name = service.spec.name

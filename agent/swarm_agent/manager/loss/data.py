@@ -145,9 +145,8 @@ def unmanaged(run: LossSimulation, service: Service) -> Iterator[LossFinding]:
         volume, is_here = by_name(view, name), any(_has(run, node_id, name, here) for node_id in run.ids)
         if is_here and not (volume and volume.node_id):
             text = f"volume {name} is not managed: it has no backup, and on another host {user} runs without this data"
-            yield LossFinding(
-                "volume", name, WARNING if is_everywhere else BAD, text, _OWN_DATA, f"all data of volume {name}"
-            )
+            severity = WARNING if is_everywhere else BAD
+            yield LossFinding("volume", name, severity, text, _OWN_DATA, f"all data of volume {name}")
     live = [] if is_everywhere else [task for task in here if is_live(task)]
     for path in sorted({path for task in live for path in host_folders(task)}):
         text = (

@@ -50,9 +50,8 @@ def findings(run: LossSimulation, names: Mapping[str, Collection[str]]) -> Itera
 def _unknown(name: str, address: str) -> LossFinding:
     text = f"{name} points to {address}, which no router has" if address else f"this manager cannot resolve {name}"
     remedy = f"a load balancer needs no change; if the name points to one host, as through NAT, {_FLOAT}"
-    return LossFinding(
-        "name", name, WARNING, f"{text}, so the effect on this name is unknown", remedy, f"perhaps {name}"
-    )
+    effect = f"{text}, so the effect on this name is unknown"
+    return LossFinding("name", name, WARNING, effect, remedy, f"perhaps {name}")
 
 
 def is_unknown(finding: LossFinding) -> bool:

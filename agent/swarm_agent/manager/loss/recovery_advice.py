@@ -11,10 +11,8 @@ from .simulation import LossSimulation
 
 def surviving_backup(run: LossSimulation, volume_id: str) -> Snapshot | None:
     """The newest backup of a volume, or of STATE, that the remaining hosts or the off-site copy have."""
-    found = (
-        survivors.find_volume_backup(run.after, volume_id, ""),
-        offsite_health.find_newest_backup(run.before, volume_id),
-    )
+    surviving = survivors.find_volume_backup(run.after, volume_id, "")
+    found = (surviving, offsite_health.find_newest_backup(run.before, volume_id))
     return max(filter(None, found), key=lambda one: (one.generation, one.order), default=None)
 
 

@@ -71,8 +71,7 @@ def _is_settled(service: Service) -> bool:
 def _has_room(info: NodeInfo, task: Task) -> bool:
     """Whether the task's reservations and its assigned generic resources fit next to the tasks counted so far."""
     wanted = task.spec.resources.reservations if task.spec.resources is not None else None
-    return wanted is None or (
-        wanted.nano_cpus <= info.cpus
-        and wanted.memory_bytes <= info.memory
-        and generic_resources.has(info.free_generic(), task.generic_resources)
-    )
+    if wanted is None:
+        return True
+    fits = wanted.nano_cpus <= info.cpus and wanted.memory_bytes <= info.memory
+    return fits and generic_resources.has(info.free_generic(), task.generic_resources)

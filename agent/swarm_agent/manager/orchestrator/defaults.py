@@ -54,16 +54,10 @@ def with_defaults(spec: ServiceSpec) -> ServiceSpec:
     if container is not None:
         grace = specs.STOP_GRACE_PERIOD if container.stop_grace_period is None else container.stop_grace_period
         container = replace(container, stop_grace_period=grace, dns_config=container.dns_config or specs.DNSConfig())
-    task = replace(
-        task,
-        container_spec=container,
-        resources=task.resources or specs.ResourceRequirements(),
-        restart_policy=restart_policy(task),
-        placement=task.placement or specs.Placement(),
-    )
-    return replace(
-        spec,
-        task_template=task,
-        update_config=_update_defaults(spec.update_config),
-        rollback_config=_update_defaults(spec.rollback_config),
-    )
+    resources = task.resources or specs.ResourceRequirements()
+    restart = restart_policy(task)
+    placement = task.placement or specs.Placement()
+    task = replace(task, container_spec=container, resources=resources, restart_policy=restart, placement=placement)
+    update = _update_defaults(spec.update_config)
+    rollback = _update_defaults(spec.rollback_config)
+    return replace(spec, task_template=task, update_config=update, rollback_config=rollback)

@@ -125,9 +125,8 @@ class Gate:
         job = self._view.by_name(Service, name)
         if job is None or job.job_status is None:
             return Wait(what, "the service does not exist" if job is None else "the service is not a job")
-        run = [
-            it for it in self._view.find(Task, service_id=job.id) if it.job_iteration == job.job_status.job_iteration
-        ]
+        iteration = job.job_status.job_iteration
+        run = [it for it in self._view.find(Task, service_id=job.id) if it.job_iteration == iteration]
         wait = _unfinished(self._view, job, run, what)
         if wait is not None and not wait.failed:
             return wait
@@ -175,12 +174,8 @@ def _is_up(task: Task, condition: Condition) -> bool:
 def _ran_to_its_end(service: Service, tasks: Sequence[Task]) -> bool:
     """Whether a task of a job or one-shot service has succeeded. It will not be seen running again."""
     done = (task for task in tasks if task.status.state is TaskState.COMPLETE)
-    return any(
-        task.desired_state is not TaskState.REMOVE
-        and task.spec == service.spec.task_template
-        and not should_restart(task, ())
-        for task in done
-    )
+    kept = (task for task in done if task.desired_state is not TaskState.REMOVE)
+    return any(task.spec == service.spec.task_template and not should_restart(task, ()) for task in kept)
 
 
 def _unfinished(view: Reader, job: Service, run: Sequence[Task], what: str) -> Wait | None:

@@ -74,9 +74,8 @@ def why_not(service: Service, tasks: Iterable[Task], *, explicit: bool) -> str:
 def _keeps_data(service: Service) -> bool:
     """Whether the service has a writable bind mount or local volume."""
     mounts = service.spec.task_template.container.mounts
-    return any(
-        mount.type in ("volume", "bind") and not mount.read_only and not volume_plugin(mount) for mount in mounts
-    )
+    writable = (mount for mount in mounts if mount.type in ("volume", "bind") and not mount.read_only)
+    return any(not volume_plugin(mount) for mount in writable)
 
 
 def find_move(nodes: NodeSet, service: Service, tasks: Iterable[Task], *, now: int) -> Move | None:

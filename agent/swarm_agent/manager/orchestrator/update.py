@@ -145,9 +145,8 @@ def plan_update(plan: ServicePlan, slots: Slots, memory: UpdateMemory, answers: 
     made = _made_by(plan, update_id)
     waiting = [key for key in dirty if key not in made]
     waiting.sort(key=lambda key: (any(is_live(task) and is_running(task) for task in slots[key]), key))
-    if donors := donors_of(
-        plan.service.spec.task_template
-    ):  # a new volume takes over from the first slot that needs it
+    donors = donors_of(plan.service.spec.task_template)
+    if donors:  # a new volume takes over from the first slot that needs it
         waiting.sort(key=lambda key: donors.isdisjoint(task.id for task in slots[key]))
     busy, last = _progress(plan, made, config.delay, memory)
     # Slots that are still starting a task from a cancelled update count as busy, even if that task is up to date.

@@ -137,12 +137,9 @@ def _end(tx: Tx, state: ProofState, run: ProofRun, result: ProofResult) -> None:
     backups = tx.get(BackupState, result.volume_id)
     if culprit is not None and backups is not None and culprit.snapshot.id not in (it.id for it in backups.snapshots):
         verdict, reason, culprit = ProofVerdict.POSTPONED, "the backup has expired meanwhile", None
-    outcome = ProofOutcome(
-        verdict=verdict,
-        reason=reason,
-        output="\n".join(map(_text, result.output[-MAX_TEXT:].splitlines())),
-        repairs=[_text(sentence) for sentence in result.repairs[:MAX_REPAIRS]],
-    )
+    output = "\n".join(map(_text, result.output[-MAX_TEXT:].splitlines()))
+    repairs = [_text(sentence) for sentence in result.repairs[:MAX_REPAIRS]]
+    outcome = ProofOutcome(verdict=verdict, reason=reason, output=output, repairs=repairs)
     seconds = {id_: round(it, 2) for id_, it in result.restore_seconds.items() if math.isfinite(it) and it >= 0}
     runs.end(tx, state, outcome, seconds, culprit.volume_id if culprit and verdict is ProofVerdict.FAILED else "")
     level = logging.WARNING if verdict is ProofVerdict.FAILED else logging.INFO

@@ -33,12 +33,9 @@ def orders_for(view: Reader, node: Node) -> ProofOrders | None:
 def order_of(view: Reader, state: ProofState, run: ProofRun) -> ProofOrder:
     """Raises ValueError if a volume or a secret is gone."""
     service = view.get(Service, run.service_id)
-    return ProofOrder(
-        id=run.id,
-        parts=[_part(view, run, source) for source in run.sources],
-        copy=describe_copy(view, state, run, service) if service is not None else None,
-        spare=measure_next_backup(view, run.node_id),
-    )
+    parts = [_part(view, run, source) for source in run.sources]
+    copy = describe_copy(view, state, run, service) if service is not None else None
+    return ProofOrder(id=run.id, parts=parts, copy=copy, spare=measure_next_backup(view, run.node_id))
 
 
 def measure_next_backup(view: Reader, node_id: str) -> int:

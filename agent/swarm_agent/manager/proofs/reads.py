@@ -37,11 +37,8 @@ def find_source(view: Reader, volume: Volume, snapshot_id: str) -> ReadSource:
     """Return a backup of the volume's files with its repository: the present one, a former one or the off-site copy."""
     levels.require(view, V0_8, "reading from a backup")
     state, name = jobs.require_state(view, volume), volume.name
-    known = (
-        *state.snapshots,
-        *findings.list_readable_backups(view, state, volume),
-        *offsite.list_snapshots(view, state),
-    )
+    readable = findings.list_readable_backups(view, state, volume)
+    known = (*state.snapshots, *readable, *offsite.list_snapshots(view, state))
     snapshot = next((it for it in known if it.id == snapshot_id), None)
     if snapshot is None:
         raise NotFound(f"volume {name} has no backup {snapshot_id[:8]}", remedy=f"see swarm volume backups {name}")

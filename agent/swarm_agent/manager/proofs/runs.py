@@ -199,8 +199,7 @@ def end(
     for source in run.sources:
         own = replace(outcome, snapshot=source.snapshot, restore_seconds=(seconds or {}).get(source.volume_id, 0.0))
         if culprit not in ("", source.volume_id):
-            own = replace(
-                own, verdict=ProofVerdict.POSTPONED, reason=f"another volume of its task failed: {own.reason}"
-            )
+            reason = f"another volume of its task failed: {own.reason}"
+            own = replace(own, verdict=ProofVerdict.POSTPONED, reason=reason)
         if (member := tx.get(ProofState, source.volume_id)) is not None:
             tx.update(schedule.with_outcome(member, own))

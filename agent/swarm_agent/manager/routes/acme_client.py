@@ -102,9 +102,8 @@ class AcmeClient:
     def __init__(self, settings: RouterSettings, account_key: str) -> None:
         self._settings = settings
         self._key = jwk.JWKEC.load(account_key.encode())
-        self._net = client.ClientNetwork(
-            self._key, alg=jwa.ES256, user_agent=f"swarm-agent/{__version__}", timeout=TIMEOUT
-        )
+        user_agent = f"swarm-agent/{__version__}"
+        self._net = client.ClientNetwork(self._key, alg=jwa.ES256, user_agent=user_agent, timeout=TIMEOUT)
         self._net.session.hooks["response"].append(self._remember)
         self._known: client.ClientV2 | None = None
         self._last: requests.Response | None = None
@@ -185,9 +184,8 @@ class AcmeClient:
                 with suppress(errors.Error):  # Boulder hides authorizations that have expired
                     for url in state.authorizations or ():
                         self._authorization(url)
-                raise Refusal(
-                    f"the CA ended the order without a certificate: {state.error or _AcmeProblem()}", Lost.ORDER
-                )
+                problem = state.error or _AcmeProblem()
+                raise Refusal(f"the CA ended the order without a certificate: {problem}", Lost.ORDER)
             return OrderProgress()
 
     def _download(self, url: str) -> str:

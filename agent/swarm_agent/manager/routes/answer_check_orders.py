@@ -78,9 +78,8 @@ def _describe_check(view: Reader, service: Service, tasks: list[Task]) -> Answer
     # An old task that never had visitors is no measure for the new version.
     has_switched = any(task.id in new and not task.standby for task in tasks)
     served = {task.id for task in tasks if task.id in old and (has_switched or not task.standby)}
-    order = AnswerCheckOrder(
-        check_id(service), service.id, list_probes(service), tuple(sorted(new)), tuple(sorted(served)), counts
-    )
+    probes = list_probes(service)
+    order = AnswerCheckOrder(check_id(service), service.id, probes, tuple(sorted(new)), tuple(sorted(served)), counts)
     if (level := levels.current(view)) < V0_9:
         return order
     order = replace(order, fails_at_400=level >= V0_10 and _must_accept_probes(view, service))

@@ -98,9 +98,8 @@ class CertificateLoop(SingleLoop):
 
     def concerns(self, change: Change) -> bool:
         if change.kind is Service:
-            return any(
-                routes.HOST in it.spec.labels or it.former_routes for it in (change.old, change.new) if it is not None
-            )
+            versions = [it for it in (change.old, change.new) if it is not None]
+            return any(routes.HOST in it.spec.labels or it.former_routes for it in versions)
         if change.kind is Secret:
             view, name = self._store.view(), (change.new or change.old).spec.name.lower()
             settings, _ = settings_of(view)

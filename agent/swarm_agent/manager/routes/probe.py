@@ -111,9 +111,8 @@ class NameCheck:
                     if isinstance(answer, bytes):
                         return PortAnswer.OURS if answer == f"{token}.{thumbprint}".encode() else PortAnswer.OTHER
                     url = answer
-                    if (url.scheme, url.port) not in (("http", 80), ("https", 443)) or not is_routed(
-                        url.raw_host or ""
-                    ):
+                    is_standard_port = (url.scheme, url.port) in (("http", 80), ("https", 443))
+                    if not is_standard_port or not is_routed(url.raw_host or ""):
                         break
         except (aiohttp.ClientResponseError, ValueError):  # not HTTP, or no address in the redirect
             pass

@@ -128,11 +128,8 @@ def failed(record: Certificate, settings: RouterSettings, refusal: Refusal, now:
 def advised(record: Certificate, renew_at: int | None, ask_in: int, now: int) -> Certificate:
     """The record after the CA's renewal advice (RFC 9773). No advice can delay a renewal until the expiry."""
     latest = record.not_after - (record.not_after - record.not_before) // 10
-    return replace(
-        record,
-        renew_at=record.renew_at if renew_at is None else min(renew_at, latest),
-        advice_at=now + max(MINUTE, min(ask_in, DAY)),
-    )
+    renewal = record.renew_at if renew_at is None else min(renew_at, latest)
+    return replace(record, renew_at=renewal, advice_at=now + max(MINUTE, min(ask_in, DAY)))
 
 
 def kept_until(record: Certificate) -> int:

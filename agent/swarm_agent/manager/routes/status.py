@@ -241,9 +241,8 @@ class RouteFacts:
         found.is_certificate_due = bool(record.chain) and (ends_soon or not is_valid or is_failing)
         if ends_soon:
             days = format_count(left // DAY, "day")
-            found.warnings.append(
-                f"the certificate of {host} expires in {days}: name a new certificate in {routes.CERTIFICATE}"
-            )
+            remedy = f"name a new certificate in {routes.CERTIFICATE}"
+            found.warnings.append(f"the certificate of {host} expires in {days}: {remedy}")
         return CertificateStatus(
             id=id_of(record.chain) if record.chain else "",
             source=(Provenance.of(record.issued_by) if record.chain else source).value,

@@ -76,6 +76,7 @@ def route_table(view: Reader) -> RouteTable | None:
     routes, proxies = _routes(view), own_proxies(view)
     ids = {route.service_id for route in routes} | {proxy.service_id for proxy in proxies}
     certificates = _certificates(view, sorted({route.host for route in routes}))
+    withheld = sorted(id_ for service in view.find(Service, routed="yes") for id_ in list_withheld(view, service))
     table = RouteTable(
         routes=routes,
         thumbprint=issuers.thumbprint,
@@ -87,9 +88,7 @@ def route_table(view: Reader) -> RouteTable | None:
         stacks=_list_stacks(view, ids) if levels.current(view) >= V0_8 else None,
         error_pages=_list_error_pages(view, routes),
         maintenance=list_maintenance_orders(view),
-        withheld=tuple(
-            sorted(id_ for service in view.find(Service, routed="yes") for id_ in list_withheld(view, service))
-        ),
+        withheld=tuple(withheld),
     )
     content = msgspec.msgpack.encode([table, [(one.id, one.names) for one in certificates]])
     return replace(table, certificates=certificates, digest=hashlib.sha256(content).hexdigest()[:32])

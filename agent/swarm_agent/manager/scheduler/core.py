@@ -186,11 +186,8 @@ class SchedulerCore:
     def _block(self, tasks: list[Task], reason: str, stamp: str, wait: str = "") -> list[Task]:
         """Block tasks of one group. Returns new versions of those that do not show the reason as their error yet."""
         group = self._blocked.setdefault(_group(tasks[0]), {})
-        reports = [
-            replace(task, status=replace(task.status, timestamp=stamp, err=reason, wait=wait))
-            for task in tasks
-            if task.status.err != reason
-        ]
+        outdated = (task for task in tasks if task.status.err != reason)
+        reports = [replace(it, status=replace(it.status, timestamp=stamp, err=reason, wait=wait)) for it in outdated]
         group.update((task.id, task) for task in (*tasks, *reports))
         return reports
 

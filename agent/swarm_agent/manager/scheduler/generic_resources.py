@@ -78,10 +78,8 @@ def claim(left: Free, demand: dict[str, int]) -> list[GenericResource]:
     for kind, value in demand.items():
         available = left[kind]
         if isinstance(available, list):
-            given += [
-                GenericResource(named_resource_spec=NamedGenericResource(kind=kind, value=name))
-                for name in available[:value]
-            ]
+            named = [NamedGenericResource(kind=kind, value=name) for name in available[:value]]
+            given += [GenericResource(named_resource_spec=spec) for spec in named]
         elif value:
             given.append(GenericResource(discrete_resource_spec=DiscreteGenericResource(kind=kind, value=value)))
     return given

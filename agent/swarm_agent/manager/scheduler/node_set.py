@@ -41,11 +41,8 @@ def host_ports(task: Task) -> tuple[HostPort, ...]:
     """The fixed host ports that the task occupies."""
     if task.endpoint is None or not task.endpoint.ports:
         return ()
-    return tuple(
-        (port.protocol or "tcp", port.published_port)
-        for port in task.endpoint.ports
-        if port.publish_mode == "host" and port.published_port
-    )
+    on_host = (port for port in task.endpoint.ports if port.publish_mode == "host" and port.published_port)
+    return tuple((port.protocol or "tcp", port.published_port) for port in on_host)
 
 
 def failure_key(task: Task) -> FailureKey:

@@ -181,10 +181,8 @@ def remove(tx: Tx, name: str, *, keep_data: bool) -> None:
     if keep_data and volume.state is VolumeState.ARRIVING and not node_is_lost(owner):
         raise FailedPrecondition(f"{volume.hostname} has not yet installed the data of volume {name}; try again")
     if not keep_data and owner is not None and node_is_lost(owner):
-        raise FailedPrecondition(
-            f"cannot delete volume {name}, because {volume.hostname} is down",
-            remedy=f"to drop only the record, run: swarm volume release {name}",
-        )
+        remedy = f"to drop only the record, run: swarm volume release {name}"
+        raise FailedPrecondition(f"cannot delete volume {name}, because {volume.hostname} is down", remedy=remedy)
     tx.update(replace(volume, state=state, origin=DataOrigin.NONE, survey="", hold="", stranded=""))
 
 

@@ -125,6 +125,5 @@ def _copies(view: Reader, volume: Volume) -> Iterator[CopyInfo]:
         for copy in (copy for copy in host.report.set_aside if copy.name == volume.name):
             olds = (old for old in volume.old_copies if old.node_id == host.id and is_old_copy(volume, old, copy))
             keep_until = next((old.keep_until for old in olds), "")
-            yield CopyInfo(
-                host.id, name, copy.id, copy.path, copy.size, copy.changed_at, keep_until, bool(copy.move_id)
-            )
+            is_from_move = bool(copy.move_id)
+            yield CopyInfo(host.id, name, copy.id, copy.path, copy.size, copy.changed_at, keep_until, is_from_move)

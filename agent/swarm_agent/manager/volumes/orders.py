@@ -41,20 +41,17 @@ def orders_for(view: Reader, node: Node) -> VolumeOrders | None:
     mine = sorted((it for it in view.find(Volume, node_id=node.id) if it.state not in LEAVING), key=lambda it: it.name)
     moves = [(it, it.move) for it in mine if it.move is not None]
     report = report_of(view, node.id)
+    owned = [it for it in mine if it.node_id == node.id]
+    incoming = [(it, move) for it, move in moves if move.target == node.id and move.phase is not MovePhase.PREPARE]
+    of_volumes = [Survey(it.survey, it.name) for state in _SURVEYED for it in view.find(Volume, state=state)]
+    of_copies = [Survey(copy.id, it.name) for it in owned for copy in _left_by_moves(view, it)]
     return VolumeOrders(
-        own=[_own(it) for it in mine if it.node_id == node.id],
+        own=[_own(it) for it in owned],
         send=[_transfer(view, it, move, move.target) for it, move in moves if move.source == node.id],
-        receive=[
-            replace(_transfer(view, it, move, move.source), images=_images(view, it))
-            for it, move in moves
-            if move.target == node.id and move.phase is not MovePhase.PREPARE
-        ],
+        receive=[replace(_transfer(view, it, move, move.source), images=_images(view, it)) for it, move in incoming],
         dispose=list(_disposals(view, node.id, report)),
         discard=[copy.id for copy in report.set_aside if _is_due(view, node.id, copy)],
-        surveys=[
-            *(Survey(it.survey, it.name) for state in _SURVEYED for it in view.find(Volume, state=state)),
-            *(Survey(copy.id, it.name) for it in mine if it.node_id == node.id for copy in _left_by_moves(view, it)),
-        ],
+        surveys=of_volumes + of_copies,
     )
 
 

@@ -193,12 +193,8 @@ class VolumePlan:
             arrived = {"origin": DataOrigin.NONE, "copy_id": "", "arriving_since": "", "fallback": None}
             volume = self._change(volume, state=VolumeState.READY, stamp=max(volume.stamp, found.stamp), **arrived)
         self.waits |= bool(volume.old_copies)
-        return self._change(
-            volume,
-            hostname=hostname(tx, volume.node_id) if tx.get(Node, volume.node_id) else volume.hostname,
-            hold=self._hold(volume),
-            old_copies=self._old_copies(volume),
-        )
+        host = hostname(tx, volume.node_id) if tx.get(Node, volume.node_id) else volume.hostname
+        return self._change(volume, hostname=host, hold=self._hold(volume), old_copies=self._old_copies(volume))
 
     def _await_arrival(self, volume: Volume) -> Volume:
         if volume.state is not VolumeState.ARRIVING:
@@ -237,11 +233,8 @@ class VolumePlan:
         """The old copies that still exist. They expire only while the owner has the current data."""
         tx = self._tx
         is_safe = volume.node_id in self._current and records.has_whole_data(tx, volume)
-        return [
-            replace(old, expired=is_safe and self._now >= parse_rfc3339(old.keep_until))
-            for old in volume.old_copies
-            if self._exists(volume, old)
-        ]
+        existing = [old for old in volume.old_copies if self._exists(volume, old)]
+        return [replace(old, expired=is_safe and self._now >= parse_rfc3339(old.keep_until)) for old in existing]
 
     def _exists(self, volume: Volume, old: OldCopy) -> bool:
         if self._tx.get(Node, old.node_id) is None:

@@ -198,8 +198,7 @@ def replace_data(
 def check_idle(volume: Volume) -> None:
     """Raise FailedPrecondition while the volume moves or is being removed."""
     if volume.move is not None:
-        raise FailedPrecondition(
-            f"volume {volume.name} is moving", remedy=f"wait, or run: swarm volume move {volume.name} --cancel"
-        )
+        remedy = f"wait, or run: swarm volume move {volume.name} --cancel"
+        raise FailedPrecondition(f"volume {volume.name} is moving", remedy=remedy)
     if volume.state in LEAVING:
         raise FailedPrecondition(f"volume {volume.name} is being removed; wait until it has gone")

@@ -197,7 +197,6 @@ def bounded(faults: Iterable[Fault]) -> list[Fault]:
             continue
         if len(kept := by_check.setdefault(check, [])) < MAX_FAULTS:
             subject, peer = to_one_line(fault.subject, MAX_NAME), to_one_line(fault.peer, MAX_NAME)
-            kept.append(
-                Fault(check, subject, peer, to_one_line(fault.detail, MAX_DETAIL), fault.untested, fault.lasting)
-            )
+            detail = to_one_line(fault.detail, MAX_DETAIL)
+            kept.append(Fault(check, subject, peer, detail, fault.untested, fault.lasting))
     return sorted((fault for kept in by_check.values() for fault in kept), key=lambda fault: fault.key)

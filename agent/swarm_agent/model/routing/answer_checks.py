@@ -290,9 +290,8 @@ def list_probes(service: Service) -> tuple[TaskProbe, ...]:
     for route, path in paths:
         listener = _make_listener(service, route)
         host = min(route.hosts, key=lambda name: name.startswith("*")).replace("*", "www")
-        probes.setdefault(
-            (route.listener, path), TaskProbe(listener, host, path, route.stripped_prefix, choice != "on")
-        )
+        probe = TaskProbe(listener, host, path, route.stripped_prefix, choice != "on")
+        probes.setdefault((route.listener, path), probe)
     return tuple(probes.values())
 
 

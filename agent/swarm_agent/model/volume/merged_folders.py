@@ -74,14 +74,10 @@ def files_of(mount: Mount) -> str:
 def order_of(mount: Mount) -> Order:
     query = parse_qs(_labels(mount).get(ORDER, ""))
     after, base, donor = (query.get(key, [""])[0] for key in ("after", "base", "donor"))
-    return Order(
-        after,
-        tuple(query.get("task", ())),
-        tuple(query.get("project", ())),
-        base,
-        donor,
-        tuple(query.get("released", ())),
-    )
+    tasks = tuple(query.get("task", ()))
+    projects = tuple(query.get("project", ()))
+    released = tuple(query.get("released", ()))
+    return Order(after, tasks, projects, base, donor, released)
 
 
 def donors_of(spec: TaskSpec) -> set[str]:

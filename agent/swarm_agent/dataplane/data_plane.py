@@ -419,9 +419,8 @@ class DataPlane:
             return  # `_start` publishes the row later
         version = parts.gossip.publish(ENDPOINTS, row.task_id, encode_row(row))
         self._refresh()
-        own, behind = await asyncio.gather(
-            self.consumers.wait_applied(ACK_TIMEOUT), parts.gossip.wait_applied(version, ACK_TIMEOUT)
-        )
+        applied_here = self.consumers.wait_applied(ACK_TIMEOUT)
+        own, behind = await asyncio.gather(applied_here, parts.gossip.wait_applied(version, ACK_TIMEOUT))
         if late := [*sorted(behind), *(f"this host's {name}" for name in own)]:
             log.warning("these hosts did not confirm a change of this host's tasks in time: %s", ", ".join(late))
 

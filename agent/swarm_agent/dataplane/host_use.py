@@ -36,9 +36,6 @@ async def host_uses(engine: EngineHttp, *own: str, before: Sequence[HostUse] = (
 async def _engine_networks(engine: EngineHttp) -> list[HostUse]:
     """The engine's own networks. Some have no route on the host, but the engine refuses a subnet that overlaps them."""
     networks = await engine.get(list[dict[str, Any]], "/networks", timeout=ENGINE_TIMEOUT)
-    return [
-        HostUse(NETWORK, config.get("Subnet") or "", network.get("Name") or "")
-        for network in networks
-        if NETWORK_LABEL not in (network.get("Labels") or {})
-        for config in (network.get("IPAM") or {}).get("Config") or ()
-    ]
+    foreign = [network for network in networks if NETWORK_LABEL not in (network.get("Labels") or {})]
+    pools = [(network, config) for network in foreign for config in (network.get("IPAM") or {}).get("Config") or ()]
+    return [HostUse(NETWORK, config.get("Subnet") or "", network.get("Name") or "") for network, config in pools]

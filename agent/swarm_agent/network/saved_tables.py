@@ -69,15 +69,13 @@ def with_saved(tables: NetworkTables, saved: NetworkTables) -> NetworkTables:
     """The tables, plus the saved rows of hosts that have no rows in them."""
     arrived = _owners(tables)
     known = {row.task_id for _, row in tables.endpoints}
+    awaited = [item for item in saved.endpoints if item[0] not in arrived and item[1].task_id not in known]
     return replace(
         tables,
         networks=tables.networks or saved.networks,
         own=tables.own or saved.own,
         hosts={**saved.hosts, **tables.hosts},
-        endpoints=[
-            *tables.endpoints,
-            *(item for item in saved.endpoints if item[0] not in arrived and item[1].task_id not in known),
-        ],
+        endpoints=[*tables.endpoints, *awaited],
         peers=[*tables.peers, *(item for item in saved.peers if item[0] not in arrived)],
     )
 

@@ -223,9 +223,8 @@ class Frame:
             *(f"use_backend {own.name} if !claimed{here}" for _, own, here in proxies),
             "default_backend tls",
         )
-        return frontend + _section(
-            "backend tls from streams", f"server web {self.site.inner('tls.sock')} send-proxy-v2"
-        )
+        backend = _section("backend tls from streams", f"server web {self.site.inner('tls.sock')} send-proxy-v2")
+        return frontend + backend
 
     def _health_checks(self) -> str:
         """A trusted balancer's TLS connection without a name may be a health check, and only its path tells. So the
@@ -335,11 +334,8 @@ class Frame:
         """Requests on port 80 for names without a route belong to a service's own proxy, even its challenges."""
         if not self.proxies:
             return []
-        lines = [
-            *self._claimed("http-request"),
-            f"acl claimed path {HEALTH_PATH}",
-            f"acl encrypted {'ssl_fc' if local == 'dst' else 'var(req.encrypted) -m str 1'}",
-        ]
+        is_encrypted = "ssl_fc" if local == "dst" else "var(req.encrypted) -m str 1"
+        lines = [*self._claimed("http-request"), f"acl claimed path {HEALTH_PATH}", f"acl encrypted {is_encrypted}"]
         for proxy, backend, here in self._own_proxies(HTTP_PORT, local):
             route = f"str({backend.name}:{proxy.service_id}:{proxy.service_name}:)"
             lines.append(f"http-request set-var(txn.route) {route},set-var(req.own) if !encrypted !claimed{here}")

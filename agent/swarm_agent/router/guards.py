@@ -95,9 +95,8 @@ def guards(route: HttpRoute, covers: Sequence[Cover]) -> Iterator[str]:
     for number, cover in enumerate(covers):
         yield from _matching(f"cover{number}", cover)
         stripped = literal(cover.owner.stripped_prefix) if cover.owner.rules.strip_path else ""
-        checks.append(
-            _GuardCheck(cover.owner, f" {{ var(req.cover{number}) -m found }}", f"{stripped}%[var(req.received_uri)]")
-        )
+        condition = f" {{ var(req.cover{number}) -m found }}"
+        checks.append(_GuardCheck(cover.owner, condition, f"{stripped}%[var(req.received_uri)]"))
     passwords = [check for check in checks if check.route.rules.basic_auth]
     questions = [(check, address) for check in checks if (address := check.route.rules.forward_auth)]
 

@@ -179,9 +179,8 @@ def _routed(
         return None
     labelled, protocol = wanted if wanted in known.values() else known.get(listener.name, wanted)
     port = labelled or default_port(row, protocol)
-    if protocol not in _OPTIONS or (
-        labelled != listener.port and (row.service_id, port) in guarded and port != listener.port
-    ):
+    bypasses_guards = labelled != listener.port and (row.service_id, port) in guarded and port != listener.port
+    if protocol not in _OPTIONS or bypasses_guards:
         return None
     if not port:
         ports = ", ".join(map(str, row.exposed or [one.target for one in row.ports]))

@@ -58,9 +58,8 @@ async def send_request(server: Server, path: str, headers: Mapping[str, str]) ->
     with contextlib.suppress(aiohttp.ClientError, OSError, ValueError):
         async with session, session.get(url, headers=headers, allow_redirects=False, server_hostname=name) as response:
             cookies = tuple(response.headers.getall("Set-Cookie", ()))
-            return ProbeAnswer(
-                response.status, response.headers.get("Location", ""), cookies, await _read_body(response)
-            )
+            location = response.headers.get("Location", "")
+            return ProbeAnswer(response.status, location, cookies, await _read_body(response))
     return ProbeAnswer()
 
 

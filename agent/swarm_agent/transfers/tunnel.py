@@ -70,13 +70,10 @@ class Tunnel:
     @contextlib.asynccontextmanager
     async def _secured(self, context: ssl.SSLContext, *, server: bool) -> AsyncIterator[Tunnel]:
         self._plain.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-        for option, value in (
-            (socket.TCP_NODELAY, 1),
-            (socket.TCP_KEEPIDLE, KEEPALIVE),
-            (socket.TCP_KEEPINTVL, KEEPALIVE),
-            (socket.TCP_USER_TIMEOUT, SILENCE * 1000),
-        ):
-            self._plain.setsockopt(socket.IPPROTO_TCP, option, value)
+        self._plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        self._plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, KEEPALIVE)
+        self._plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, KEEPALIVE)
+        self._plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, SILENCE * 1000)
         with context.wrap_socket(self._plain.dup(), server_side=server, do_handshake_on_connect=False) as self._tls:
             self._tls.settimeout(READ_TIMEOUT)
             await self._run(self._tls.do_handshake)

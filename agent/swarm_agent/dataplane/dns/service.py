@@ -96,12 +96,8 @@ class DnsService:
         self._internal = {network.id: network.spec.internal for network in networks}
         internal_ids = {id_ for id_, is_internal in self._internal.items() if is_internal}
         rows = [row for _, row in endpoints] if internal_ids else []
-        self._internal_rows = {
-            (address.network_id, address.ip): row
-            for row in rows
-            for address in row.addresses
-            if address.network_id in internal_ids
-        }
+        internal = ((address, row) for row in rows for address in row.addresses if address.network_id in internal_ids)
+        self._internal_rows = {(address.network_id, address.ip): row for address, row in internal}
         self._directory = build(networks, endpoints, self._directory, vips6=vips6, unreached=unreached)
         zones = self._directory.zones
         self._responders = {

@@ -32,12 +32,8 @@ class BrokenPath(NamedTuple):
 
 def accusations(node_id: str, rows: Mapping[str, PathRow]) -> dict[PathKey, PathVerdict]:
     """The other hosts' verdicts about their paths to this one."""
-    return {
-        PathKey(owner, verdict.tunnel): verdict
-        for owner, row in rows.items()
-        for verdict in row.verdicts
-        if verdict.peer == node_id != owner
-    }
+    verdicts = ((owner, verdict) for owner, row in rows.items() if owner != node_id for verdict in row.verdicts)
+    return {PathKey(owner, verdict.tunnel): verdict for owner, verdict in verdicts if verdict.peer == node_id}
 
 
 def broken_paths(node_id: str, own: Iterable[PathVerdict], theirs: Mapping[PathKey, PathVerdict]) -> list[BrokenPath]:
@@ -74,21 +70,15 @@ def fault_of(
     ends = sorted(names, key=lambda end: (end != broken.sender, names[end]))
     first, second = (f"{names[end]} ({tables.hosts.get(end, 'no address')})" for end in ends)
     way = f"from {first} to {second}, but not the other way" if broken.sender else f"between {first} and {second}"
+    large_are_lost = f"small packets pass, and those of {target.wire_size} bytes are lost {way}"
     check, subject, seen = {
         PathCause.LINK: (LINK, "", f"UDP and TCP are lost {way}"),
         PathCause.PORT: (DATA_PORT, str(target.port), f"TCP passes, and the tunnel's packets are lost {way}"),
-        PathCause.SIZE: (
-            LARGE_PACKETS,
-            "",
-            f"small packets pass, and those of {target.wire_size} bytes are lost {way}",
-        ),
+        PathCause.SIZE: (LARGE_PACKETS, "", large_are_lost),
     }[broken.cause]
     only_on = _services_by_only_host(tables)
-    effects = [
-        f"{names[here]} may be unable to reach any task of {_some(only_on[there])}"
-        for here, there in (ends, ends[::-1])
-        if there in only_on
-    ]
+    cut_off = [(here, there) for here, there in (ends, ends[::-1]) if there in only_on]
+    effects = [f"{names[here]} may be unable to reach any task of {_some(only_on[there])}" for here, there in cut_off]
     return Fault(check=check, subject=subject, peer=peer, detail="; ".join((seen, *effects)))
 
 

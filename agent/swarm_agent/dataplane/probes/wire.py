@@ -44,9 +44,8 @@ class ProbeSockets:
 
     def __init__(self, underlay: str, knock_port: int) -> None:
         self._knock_port = knock_port
-        self._request = _ARP_PACKET.pack(
-            1, 0x0800, 6, 4, _REQUEST, mac_bytes(mesh_mac(underlay)), b"", b"", socket.inet_aton(ip_of(MESH_ADDRESS))
-        )
+        mesh_ip = socket.inet_aton(ip_of(MESH_ADDRESS))
+        self._request = _ARP_PACKET.pack(1, 0x0800, 6, 4, _REQUEST, mac_bytes(mesh_mac(underlay)), b"", b"", mesh_ip)
         self._echo_id = secrets.randbits(16)
         self._targets: Mapping[PathKey, PathTarget] = {}
         self._by_source: dict[str, PathKey] = {}  # by the peer's MAC on the mesh, or its address on a network

@@ -51,9 +51,8 @@ class Firewall:
             return False  # the full check reports it
 
     def _is_current(self) -> bool:
-        return (
-            self._current is not None and self._generation is not None and self._generation == self._read_generation()
-        )
+        is_known = self._current is not None and self._generation is not None
+        return is_known and self._generation == self._read_generation()
 
     def observe(self, wanted: KernelState) -> KernelState:
         """Read our chains (`DAMAGED` if changed externally), the wanted jumps that are in place, and obsolete jumps."""
@@ -87,9 +86,8 @@ class Firewall:
         # Replacing chains does not depend on the other rules, so an old read is good enough.
         printed = self._read() if jumps or operation.removed or self._current is None else self._current
         before, self._current = self._generation, None
-        run_command(
-            f"{_program(operation.table)}-restore", "-w", "5", "--noflush", text=restore_text(operation, printed)
-        )
+        program = f"{_program(operation.table)}-restore"
+        run_command(program, "-w", "5", "--noflush", text=restore_text(operation, printed))
         self._generation = self._read_generation()
         # After an external or large change, or a failure here, `_read` rereads everything.
         if before is not None and self._generation == before + 1 and len(operation.chains) <= FEW_CHAINS and not jumps:

@@ -184,14 +184,11 @@ def _read_program() -> WireGuardDevice:
     peers = []
     for section in sections[1:]:
         values = dict(section)
-        peers.append(
-            WireGuardPeer(
-                key=_text(bytes.fromhex(values["public_key"])),
-                allowed=[value for name, value in section if name == "allowed_ip"],
-                keepalive=int(values.get("persistent_keepalive_interval", 0)),
-                handshake=int(values.get("last_handshake_time_sec", 0)),
-            )
-        )
+        peer_key = _text(bytes.fromhex(values["public_key"]))
+        allowed = [value for name, value in section if name == "allowed_ip"]
+        keepalive = int(values.get("persistent_keepalive_interval", 0))
+        handshake = int(values.get("last_handshake_time_sec", 0))
+        peers.append(WireGuardPeer(key=peer_key, allowed=allowed, keepalive=keepalive, handshake=handshake))
     own = dict(sections[0])
     key = public_key(bytes.fromhex(own["private_key"])) if "private_key" in own else ""
     return WireGuardDevice(PROGRAM, key, int(own.get("listen_port", 0)), peers)

@@ -52,14 +52,8 @@ def add_guards(state: KernelState, facts: HostFacts, stage: EncryptionStage, *, 
     state.jumps.add(Jump("mangle", "OUTPUT", "SWARM-CLEAR", match=f"! -o {WIREGUARD_LINK} {match_vxlan(facts)}"))
     drop_clear = [f"{_to(port)} {local} -j DROP" for port in required]
     _prepend(state, "raw", "SWARM-UNDERLAY", *drop_clear)
-    _prepend(
-        state,
-        "raw",
-        "SWARM-OWN-LINKS",
-        *(f"-i {WIREGUARD_LINK} {_to(port)} {to_host} -j RETURN" for port in accepted),
-        f"-i {WIREGUARD_LINK} -j DROP",
-        *drop_clear,
-    )
+    let_in = [f"-i {WIREGUARD_LINK} {_to(port)} {to_host} -j RETURN" for port in accepted]
+    _prepend(state, "raw", "SWARM-OWN-LINKS", *let_in, f"-i {WIREGUARD_LINK} -j DROP", *drop_clear)
     # What the raw table has let through comes from a member, whatever the host's firewall thinks of this link.
     state.append("filter", _INPUT.target, "-j ACCEPT")
     state.jumps.add(_INPUT)

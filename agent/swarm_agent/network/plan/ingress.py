@@ -45,11 +45,9 @@ def add_separation(
     link, own = state.networks[ingress_id].bridge, sorted(tasks)
     state.bridges[link] = replace(state.bridges[link], filtered=True)
     state.chains["filter", CHAIN] = _from_hosts(sorted(gateways))
-    state.chains["filter", PORTS_CHAIN] = (
-        *(f"-d {ip}/32 -p tcp -m tcp --dport {port} -j ACCEPT" for ip, ports in own for port in ports),
-        *(f"-d {ip}/32 ! -p icmp -j DROP" for ip, _ in own),
-        "-j ACCEPT",
-    )
+    accepts = [f"-d {ip}/32 -p tcp -m tcp --dport {port} -j ACCEPT" for ip, ports in own for port in ports]
+    drops = [f"-d {ip}/32 ! -p icmp -j DROP" for ip, _ in own]
+    state.chains["filter", PORTS_CHAIN] = (*accepts, *drops, "-j ACCEPT")
     within = f"-i {link} -o {link} -j"
     forward = state.chains["filter", "SWARM-FORWARD"]
     state.chains["filter", "SWARM-FORWARD"] = tuple(

@@ -161,9 +161,8 @@ def _add_ports(state: KernelState, ports: Mapping[FrontendPort, Backends]) -> No
     for port, backends in ports.items():
         number = found.get(port.name)
         if number is None:
-            state.problems.append(
-                f"port {port.number}/{port.protocol}: the limit with IPVS is {PORT_NUMBERS} published ports"
-            )
+            limit = f"the limit with IPVS is {PORT_NUMBERS} published ports"
+            state.problems.append(f"port {port.number}/{port.protocol}: {limit}")
             continue
         tasks, rules, jumps, content = _port_part(backends, port, PUBLISHED_BIT | number)
         state.destinations |= tasks

@@ -120,9 +120,8 @@ def _part(owned: Sequence[OwnedRow], context: PlanContext, checked: Mapping[Endp
     ports = grouped(usable, lambda row: ports_of(row, context.ingress_id))
     behind = grouped(with_stand_ins(usable), vips_of)
     vips = {vip: backends for vip, backends in behind.items() if vip.network_id in context.networks}
-    return ServicePart(
-        owned, errors, problems, inactive, active, ports, vips, task_ports(own), routed_tasks(own, context.ingress_id)
-    )
+    routed = routed_tasks(own, context.ingress_id)
+    return ServicePart(owned, errors, problems, inactive, active, ports, vips, task_ports(own), routed)
 
 
 def endpoint_error(row: EndpointRow) -> str:

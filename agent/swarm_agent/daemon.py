@@ -166,11 +166,8 @@ def main() -> None:
     # The log format omits thread, process and source location. Collecting them costs more than writing the line.
     for detail in ("logThreads", "logProcesses", "logMultiprocessing", "logAsyncioTasks", "_srcfile"):
         setattr(logging, detail, None)
-    logging.basicConfig(
-        level=settings.log_level.upper(),
-        format="%(levelname)s %(name)s: %(message)s",
-        handlers=[JournalHandler(sys.stderr)],
-    )
+    layout = "%(levelname)s %(name)s: %(message)s"
+    logging.basicConfig(level=settings.log_level.upper(), format=layout, handlers=[JournalHandler(sys.stderr)])
     try:
         sys.exit(asyncio.run(run(settings)))
     except (ListenError, StateError) as error:

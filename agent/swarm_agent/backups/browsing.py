@@ -83,7 +83,5 @@ def _is_restored(path: Path, target: Path) -> bool:
 
 
 def _missing_path(snapshot: Snapshot, path: str) -> NotFound:
-    return NotFound(
-        f"backup {snapshot.id[:8]} has no {path!r}",
-        remedy="write the path relative to the root of the volume, not of the container, or choose an earlier backup",
-    )
+    remedy = "write the path relative to the root of the volume, not of the container, or choose an earlier backup"
+    return NotFound(f"backup {snapshot.id[:8]} has no {path!r}", remedy=remedy)

@@ -410,9 +410,8 @@ async def _open(part: Part, restic: Restic) -> list[Snapshot]:
         if not part.job.may_create:
             way = "start a host that has it" if part.mirroring else "mount it on this host, copy it from a former owner"
             command = "state backup" if part.name == STATE else f"volume backup {part.name}"
-            raise BackupError(
-                f"{error}, although it held backups; {way}, or start a new one with swarm {command} --init"
-            ) from None
+            remedy = f"{way}, or start a new one with swarm {command} --init"
+            raise BackupError(f"{error}, although it held backups; {remedy}") from None
     log.info("creating the repository %s", part.access.repository)
     await restic.init()
     return []

@@ -110,12 +110,9 @@ class OffsiteJob:
 
     def _result(self, found: Tagged, error: str = "") -> PartResult:
         writers = self.order.writers
-        return PartResult(
-            volume_id=self.part.volume_id,
-            error=error,
-            snapshots=as_listed(found, writers)[:MAX_LISTED],
-            foreign_at=foreign_at(found, writers[-1]),
-        )
+        snapshots = as_listed(found, writers)[:MAX_LISTED]
+        foreign = foreign_at(found, writers[-1])
+        return PartResult(volume_id=self.part.volume_id, error=error, snapshots=snapshots, foreign_at=foreign)
 
     def _gone(self, error: NoRepository) -> PartResult:
         advice = "restore the repository, or start a new one with swarm offsite sync --init"
@@ -143,9 +140,8 @@ class OffsiteJob:
                 local, source = await self._send(found)
                 found = await self.restic.tagged()
                 if lacking := missing(local, as_listed(found, self.order.writers)):
-                    raise BackupError(
-                        f"the off-site repository does not list backup {lacking[0].id[:8]} after its copy"
-                    )
+                    short_id = lacking[0].id[:8]
+                    raise BackupError(f"the off-site repository does not list backup {short_id} after its copy")
                 if self.order.check:
                     self.step("checking the off-site repository")
                     await self.restic.check()

@@ -101,9 +101,8 @@ async def paused(engine: EngineHttp, volumes: Collection[str], folder: Path, sec
         if ran or (writer.running and not writer.paused):
             raise Disturbed(f"container {container[:12]} ran during the final copy pass, so the copy is not consistent")
     if stopped := [id_ for id_, writer in before.items() if writer.running and after.get(id_) != writer]:
-        raise Disturbed(
-            f"container {stopped[0][:12]} stopped during the final copy pass, so the copy is not consistent"
-        )
+        short_id = stopped[0][:12]
+        raise Disturbed(f"container {short_id} stopped during the final copy pass, so the copy is not consistent")
 
 
 async def _pause_all(engine: EngineHttp, containers: list[str]) -> None:

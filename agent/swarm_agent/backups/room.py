@@ -47,10 +47,8 @@ async def guarded(*folders: Path, otherwise: str = "") -> AsyncIterator[None]:
         if not limit.expired():
             raise
         (full,) = await end(watch)
-        raise NoRoom(
-            f"it was stopped, because the disk of {full} had less than {format_size(RESERVE)} free; "
-            f"make room there{otherwise}"
-        ) from None
+        shortage = f"the disk of {full} had less than {format_size(RESERVE)} free"
+        raise NoRoom(f"it was stopped, because {shortage}; make room there{otherwise}") from None
 
 
 async def _until_full(folders: Sequence[Path], limit: asyncio.Timeout) -> Path:

@@ -134,9 +134,8 @@ class S3Bucket:
         for part in (*scope.split("/"), text):
             signature = hmac.digest(signature, part.encode(), "sha256")
         credential = f"Credential={self._variables['AWS_ACCESS_KEY_ID']}/{scope}"
-        return headers | {
-            "authorization": f"AWS4-HMAC-SHA256 {credential},SignedHeaders={names},Signature={signature.hex()}"
-        }
+        authorization = f"AWS4-HMAC-SHA256 {credential},SignedHeaders={names},Signature={signature.hex()}"
+        return headers | {"authorization": authorization}
 
 
 def _read_region(error: bytes) -> str:

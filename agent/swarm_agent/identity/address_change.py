@@ -60,35 +60,26 @@ async def readdressed(state: SavedState, request: InitRequest, engine: Engine, d
     listen = request.listen_addr if request.listen_addr != default else ""
     if not (listen or request.advertise_addr or request.data_path_addr):
         return state
-    complete = replace(
-        request,
-        listen_addr=listen or addresses.join_host_port(state.listen, state.listen_port),
-        advertise_addr=request.advertise_addr or ("" if listen else state.advertise_addr),
-        data_path_addr=request.data_path_addr or (state.data_path if state.data_path != state.advertise else ""),
-    )
+    listen_addr = listen or addresses.join_host_port(state.listen, state.listen_port)
+    advertise_addr = request.advertise_addr or ("" if listen else state.advertise_addr)
+    data_path_addr = request.data_path_addr or (state.data_path if state.data_path != state.advertise else "")
+    complete = replace(request, listen_addr=listen_addr, advertise_addr=advertise_addr, data_path_addr=data_path_addr)
     where = await resolve(complete, engine, default_port)
     if not is_here(where.listen):
         raise BadRequest(f"could not listen on {where.listen}: it is not an address of this host")
     fresh = first_manager(where, state.node_id, state.cluster_id)
-    return replace(
-        fresh, raft_id=state.raft_id, level=state.level, moves=state.moves + (where.advertise != state.advertise)
-    )
+    has_moved = where.advertise != state.advertise
+    return replace(fresh, raft_id=state.raft_id, level=state.level, moves=state.moves + has_moved)
 
 
 def moved(state: SavedState, address: str) -> SavedState:
     """The state with a new advertise address. Data path and listen address change too if they matched it. Pure."""
     old = state.advertise
-    fresh = replace(
-        state,
-        advertise=address,
-        moves=state.moves + 1,
-        data_path=address if state.data_path == old else state.data_path,
-        listen=address if state.listen == old else state.listen,
-    )
-    peers = [
-        ManagerPeer(peer.node_id, fresh.advertise_addr) if peer.node_id == state.node_id else peer
-        for peer in state.managers
-    ]
+    data_path = address if state.data_path == old else state.data_path
+    listen = address if state.listen == old else state.listen
+    fresh = replace(state, advertise=address, moves=state.moves + 1, data_path=data_path, listen=listen)
+    own_peer = ManagerPeer(state.node_id, fresh.advertise_addr)
+    peers = [own_peer if peer.node_id == state.node_id else peer for peer in state.managers]
     return replace(fresh, managers=peers)
 
 

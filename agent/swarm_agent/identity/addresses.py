@@ -107,11 +107,10 @@ def system_address(interfaces: Sequence[Interface], engine_subnets: Sequence[Sub
                 continue
             if address.version in found:
                 name, first = found[address.version]
-                where = (
-                    f"on interface {name} ({first} and {address})"
-                    if name == interface.name
-                    else f"on different interfaces ({first} on {name} and {address} on {interface.name})"
-                )
+                if name == interface.name:
+                    where = f"on interface {name} ({first} and {address})"
+                else:
+                    where = f"on different interfaces ({first} on {name} and {address} on {interface.name})"
                 raise BadRequest(
                     "could not choose an IP address to advertise since this system has multiple addresses " + where
                 )

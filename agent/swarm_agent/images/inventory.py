@@ -114,9 +114,8 @@ class Inventory:
         taken = set(entry.repo_tags or ())
         for other in list(self.listed.values()):  # a tag names one image
             if taken.intersection(other.repo_tags or ()):
-                self.listed[other.id] = replace(
-                    other, repo_tags=[it for it in other.repo_tags or () if it not in taken]
-                )
+                remaining = [it for it in other.repo_tags or () if it not in taken]
+                self.listed[other.id] = replace(other, repo_tags=remaining)
         self.listed[image], self._inspected[image] = entry, (entry, await with_identity(self._engine, info))
 
     async def _observe(self, needed: Collection[str], arrivals: Mapping[str, Arrival]) -> dict[str, ObservedImage]:

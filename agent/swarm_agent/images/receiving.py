@@ -130,6 +130,5 @@ def check_space(size: int, cache: Path, data_root: Path) -> None:
             disks[device] = folder, copies * size + disks.get(device, (folder, 0))[1]
     for folder, needed in disks.values():
         if needed > (free := shutil.disk_usage(folder).free):
-            raise ImageUnavailable(
-                f"no space left on device: it needs {format_size(needed)}, and {format_size(free)} are free in {folder}"
-            )
+            shortage = f"it needs {format_size(needed)}, and {format_size(free)} are free in {folder}"
+            raise ImageUnavailable(f"no space left on device: {shortage}")

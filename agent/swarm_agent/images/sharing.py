@@ -306,7 +306,6 @@ class ImageSharing:
 
     async def serve(self, writer: asyncio.StreamWriter, proven: Callable[[], object]) -> None:
         """Serve images on a connection whose greeting has been read."""
-        server = TransferServer(
-            exchange.IMAGES, tls.server_context(self.certificate()), self.key(), self._cache.respond
-        )
+        context = tls.server_context(self.certificate())
+        server = TransferServer(exchange.IMAGES, context, self.key(), self._cache.respond)
         await server.accept(writer, proven)

@@ -107,10 +107,8 @@ class Spares:
             room = room_of(self.folder)[SPACE]
             reserve = unwritten + int(limit_of(SPACE, room) / 2)  # the raft log may be on this disk
             if size and size + reserve > room.free:
-                raise ImageUnavailable(
-                    f"no space left in {self.folder}: the spare copy needs {format_size(size)}, and "
-                    f"{format_size(reserve)} must stay free"
-                )
+                shortage = f"the spare copy needs {format_size(size)}, and {format_size(reserve)} must stay free"
+                raise ImageUnavailable(f"no space left in {self.folder}: {shortage}")
             files = self._reserved[image] = [LayerFile(self.place(image), layer) for layer in layers]
         return files
 

@@ -82,16 +82,15 @@ def examine(paths: Sequence[Path]) -> list[UploadedLayer]:
 def imported(layers: Sequence[UploadedLayer]) -> bytes:
     """The configuration of an image that has only files, as `docker import` makes it."""
     now = f"{datetime.now(UTC):%Y-%m-%dT%H:%M:%S.%fZ}"
-    return msgspec.json.encode(
-        {
-            "architecture": architecture(platform.machine()),
-            "os": "linux",
-            "created": now,
-            "config": {},
-            "rootfs": {"type": "layers", "diff_ids": [layer.diff_id for layer in layers]},
-            "history": [{"created": now} for _ in layers],
-        }
-    )
+    configuration = {
+        "architecture": architecture(platform.machine()),
+        "os": "linux",
+        "created": now,
+        "config": {},
+        "rootfs": {"type": "layers", "diff_ids": [layer.diff_id for layer in layers]},
+        "history": [{"created": now} for _ in layers],
+    }
+    return msgspec.json.encode(configuration)
 
 
 def assemble(configuration: bytes, base: Contents | None, uploaded: Sequence[UploadedLayer]) -> Contents:

@@ -173,13 +173,10 @@ def found(settings: InitRequest, state: SavedState, hostname: str, root: Authori
 
 def as_leader(node: Node, state: SavedState) -> Node:
     """The node object of a cluster's only manager, before its first session."""
-    return replace(
-        node,
-        spec=replace(node.spec, role="manager"),
-        status=NodeStatus(state="unknown", addr=state.advertise),
-        manager_status=ManagerStatus(leader=True, reachability="reachable", addr=state.advertise_addr),
-        raft_id=state.raft_id,
-    )
+    spec = replace(node.spec, role="manager")
+    status = NodeStatus(state="unknown", addr=state.advertise)
+    leading = ManagerStatus(leader=True, reachability="reachable", addr=state.advertise_addr)
+    return replace(node, spec=spec, status=status, manager_status=leading, raft_id=state.raft_id)
 
 
 def sole_manager(tx: Tx, node_id: str) -> None:

@@ -157,9 +157,8 @@ def explain_task(gossip: GossipNode, view: View | None, id: str) -> list[str]:
     if task is not None:
         where = f"on node {task.node_id}" if task.node_id else "on no node yet"
         why = task.status.err or task.status.message
-        lines.append(
-            f"Task {id} is {task.status.state} {where}, wanted {task.desired_state}" + (f": {why}." if why else ".")
-        )
+        ending = f": {why}." if why else "."
+        lines.append(f"Task {id} is {task.status.state} {where}, wanted {task.desired_state}{ending}")
     rows = inspect.explain_key(gossip.core, ENDPOINTS, id)
     if rows:
         return [*lines, *rows]

@@ -59,9 +59,8 @@ class Membership:
     def __init__(self, host: Host, state: SavedState, certificate: NodeCertificate, lock: bytes | None = None) -> None:
         settings, news = host.settings, NodeNews()
         node = self.node = LocalNode(host, state, certificate, lock)
-        self.workload = Workload(
-            host, state, news, node.leader.post, lambda: node.certificates.current, partial(_save_state, node)
-        )
+        save_state = partial(_save_state, node)
+        self.workload = Workload(host, state, news, node.leader.post, lambda: node.certificates.current, save_state)
         plane = self.workload.data_plane
         self.streams = EngineStreams(settings.engine_socket, settings.socket, node.certificates.client_context)
         self.samples = Samples(self.workload.worker.statuses, self.workload.worker.data_root)

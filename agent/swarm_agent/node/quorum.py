@@ -87,13 +87,9 @@ async def describe(
     changed_at = max((it.updated_at for it in (*nodes, *view.all(Service), *volumes)), default="")
     observed = await asyncio.gather(*map(observe, nodes))
     gone = {it.id for it in observed if it.presence in (Presence.MACHINE, Presence.NOTHING)}
-    return replace(
-        common,
-        changed_at=changed_at,
-        nodes=observed,
-        volumes=[at_risk(view, volume, gone) for volume in volumes if volume.node_id in gone],
-        recovery=next((cluster.recovery for cluster in view.all(Cluster)), None),
-    )
+    endangered = [at_risk(view, volume, gone) for volume in volumes if volume.node_id in gone]
+    recovery = next((cluster.recovery for cluster in view.all(Cluster)), None)
+    return replace(common, changed_at=changed_at, nodes=observed, volumes=endangered, recovery=recovery)
 
 
 async def _knock(host: str, port: int) -> Presence:
@@ -156,12 +152,9 @@ def begin(view: Reader, members: RaftMembership, own: Node, lost: Collection[str
             LostNode(id=node.id, hostname=node.description.hostname, addr=node.status.addr, manager_addr=address)
         )
     managers = {node.id for node in nodes.values() if node.spec.role == "manager"}
-    return QuorumRecovery(
-        at=now,
-        lost=entries,
-        managers=sorted(managers.union([] if earlier.finished else earlier.managers).difference(lost, [own.id])),
-        dismissed=sorted({*earlier.dismissed, *(member.id for member in members.members)} - {own.raft_id}),
-    )
+    still_managing = managers.union([] if earlier.finished else earlier.managers).difference(lost, [own.id])
+    dismissed = {*earlier.dismissed, *(member.id for member in members.members)} - {own.raft_id}
+    return QuorumRecovery(at=now, lost=entries, managers=sorted(still_managing), dismissed=sorted(dismissed))
 
 
 def store(tx: Tx, recovery: QuorumRecovery) -> None:

@@ -117,9 +117,8 @@ class Workload:
             settings.log_days,
         )
         tools = ProofTools.beside(self.worker)
-        self.proofs = HostProofs(
-            tools, self.backups.repositories, self.volumes.root, folder.worker / "proof", news.publish
-        )
+        proof_folder = folder.worker / "proof"
+        self.proofs = HostProofs(tools, self.backups.repositories, self.volumes.root, proof_folder, news.publish)
         self.reads = HostReads(ProofTools.beside(self.worker, "reads"), self.volumes.root, folder.worker / "read")
         standard.add_to(self.checks, self.worker, folder.root)
         self._state_folder = folder.root

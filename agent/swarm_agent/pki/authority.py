@@ -148,13 +148,10 @@ class Authority:
         self, public_key: CertificatePublicKeyTypes, identity: Identity, start: datetime, end: datetime, *marks: str
     ) -> str:
         root, unit = _read(self.cert), ROLE_UNITS[identity.role]
-        subject = x509.Name(
-            [
-                x509.NameAttribute(NameOID.ORGANIZATION_NAME, identity.cluster_id),
-                x509.NameAttribute(NameOID.ORGANIZATIONAL_UNIT_NAME, unit),
-                x509.NameAttribute(NameOID.COMMON_NAME, identity.node_id),
-            ]
-        )
+        organization = x509.NameAttribute(NameOID.ORGANIZATION_NAME, identity.cluster_id)
+        organizational_unit = x509.NameAttribute(NameOID.ORGANIZATIONAL_UNIT_NAME, unit)
+        common_name = x509.NameAttribute(NameOID.COMMON_NAME, identity.node_id)
+        subject = x509.Name([organization, organizational_unit, common_name])
         usage = x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH])
         names = x509.SubjectAlternativeName([x509.DNSName(name) for name in (unit, identity.node_id, *marks)])
         cert = (

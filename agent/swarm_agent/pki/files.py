@@ -74,11 +74,9 @@ class NodeCertificate:
     def tls_info(self) -> NodeTLSInfo:
         """The trusted roots and the certificate's issuer, as the node reports them."""
         subject, key = issuer_of(self.cert, self.root) or (b"", b"")
-        return NodeTLSInfo(
-            trust_root=self.root,
-            cert_issuer_subject=base64.b64encode(subject).decode(),
-            cert_issuer_public_key=base64.b64encode(key).decode(),
-        )
+        issuer_subject = base64.b64encode(subject).decode()
+        issuer_key = base64.b64encode(key).decode()
+        return NodeTLSInfo(trust_root=self.root, cert_issuer_subject=issuer_subject, cert_issuer_public_key=issuer_key)
 
     def save(self, folder: Path, lock: bytes | None = None) -> None:
         """Write root, certificate and key. The key is encrypted if `lock` is given."""

@@ -95,15 +95,6 @@ def _signed_part(owner: str, row: EndpointRow | PeerRow) -> bytes:
     if isinstance(row, PeerRow):
         return _encode(("peer", owner, row.network_id, row.gateway, row.mac, row.key, row.underlay, row.source))
     service = bool(row.service_id)  # a plain container chooses its own names, so they are not signed
-    return _encode(
-        (
-            "endpoint",
-            owner,
-            row.task_id,
-            row.service_id,
-            row.service_name,
-            row.slot,
-            [(one.network_id, one.ip, one.vip, one.aliases if service else ()) for one in row.addresses],
-            [port for port in row.ports if port.mode != "host"],
-        )
-    )
+    addresses = [(one.network_id, one.ip, one.vip, one.aliases if service else ()) for one in row.addresses]
+    ports = [port for port in row.ports if port.mode != "host"]
+    return _encode(("endpoint", owner, row.task_id, row.service_id, row.service_name, row.slot, addresses, ports))

@@ -113,10 +113,9 @@ def new_local_ca(cluster_id: str, now: int) -> Authority:
     """A root that can sign only names in LOCAL_DOMAINS."""
     key, start = ec.generate_private_key(ec.SECP256R1()), _moment(now)
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, f"Swarm local CA {cluster_id[:12]}".strip())])
-    constraints = x509.NameConstraints(
-        permitted_subtrees=[x509.DNSName(domain) for domain in LOCAL_DOMAINS],
-        excluded_subtrees=[x509.IPAddress(ipaddress.ip_network(every)) for every in ("0.0.0.0/0", "::/0")],
-    )
+    domains = [x509.DNSName(domain) for domain in LOCAL_DOMAINS]
+    all_addresses = [x509.IPAddress(ipaddress.ip_network(every)) for every in ("0.0.0.0/0", "::/0")]
+    constraints = x509.NameConstraints(permitted_subtrees=domains, excluded_subtrees=all_addresses)
     cert = (
         _builder(name, name, key.public_key(), start - BACKDATE, start + ROOT_LIFE)
         .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)

@@ -96,11 +96,10 @@ def _engine_options(daemon_json: Path, pid_file: Path) -> _DaemonOptions:
         in_file = msgspec.json.decode(_read(path), type=_DaemonOptions)
     except msgspec.DecodeError:  # the file is missing, or the engine would not start with it either
         in_file = _DaemonOptions()
-    return _DaemonOptions(
-        dns=[server for value in _values(words, "--dns") for server in value.split(",")] or in_file.dns,
-        dns_search=_values(words, "--dns-search") or in_file.dns_search,
-        dns_opts=_values(words, "--dns-opt") or in_file.dns_opts,
-    )
+    servers = [server for value in _values(words, "--dns") for server in value.split(",")] or in_file.dns
+    search = _values(words, "--dns-search") or in_file.dns_search
+    options = _values(words, "--dns-opt") or in_file.dns_opts
+    return _DaemonOptions(dns=servers, dns_search=search, dns_opts=options)
 
 
 def _values(words: Sequence[str], flag: str) -> list[str]:

@@ -306,9 +306,8 @@ class LocalVolumes:
             wanted = (asked.name, asked.move_id, tunnel.peer)
             order = next((it for it in self._orders.send if (it.name, it.move_id, it.peer_id) == wanted), None)
             if order is None:
-                await tunnel.send(
-                    PassVerdict("the leader has not instructed the source host to send this volume here", retry=True)
-                )
+                reason = "the leader has not instructed the source host to send this volume here"
+                await tunnel.send(PassVerdict(reason, retry=True))
                 return
             proven()
             await end(*(task for task, move in self._serving.items() if move == _key(order)))  # a broken attempt
@@ -438,14 +437,8 @@ class LocalVolumes:
         sending = [
             reports.sent(it, self._jobs.prepared(it), held.get(it.name), errors.get(it.name)) for it in orders.send
         ]
-        self.publish(
-            reports.bounded(
-                found,
-                [reports.measured(copy, self._sizes.of(kept[copy.id])) for copy in copies],
-                sending + self._jobs.incoming(),
-                surveyed,
-            )
-        )
+        set_aside = [reports.measured(copy, self._sizes.of(kept[copy.id])) for copy in copies]
+        self.publish(reports.bounded(found, set_aside, sending + self._jobs.incoming(), surveyed))
 
 
 def _names(*orders: Sequence[Own | Transfer | Dispose | Survey]) -> set[str]:

@@ -278,10 +278,8 @@ class IncomingMove:
         size, free = self.order.size, shutil.disk_usage(staging).free
         needed = max(size - self._staged, 0) + self.reserved() + SPARE_BYTES + int(size * SPARE_SHARE)
         if free < needed:
-            raise VolumeError(
-                f"not enough free space: the move needs {format_size(needed)} in {self.ownership.store.home}, "
-                f"but only {format_size(free)} are free"
-            )
+            need = f"the move needs {format_size(needed)} in {self.ownership.store.home}"
+            raise VolumeError(f"not enough free space: {need}, but only {format_size(free)} are free")
 
 
 async def _explain_full_disk(staging: Path) -> None:

@@ -114,9 +114,8 @@ async def _until_listening(tracked: TrackedTask, view: ContainerView, row: Endpo
     wanted, timeout = (published, LISTEN_TIMEOUT) if published else (view.exposed, SERVE_TIMEOUT)
     if not wanted:
         return ""
-    listens = await tracked.interruptible(
-        until_listening(view.pid, wanted, timeout), still=lambda: tracked.view == view
-    )
+    listening = until_listening(view.pid, wanted, timeout)
+    listens = await tracked.interruptible(listening, still=lambda: tracked.view == view)
     return "" if listens else "does not listen on its port yet"
 
 

@@ -66,13 +66,9 @@ def endpoint(task: Task, attachment: NetworkAttachment) -> dict[str, Any]:
     ip = next((ip_of(address) for address in attachment.addresses if "." in address), "")
     ip6 = next((ip_of(address) for address in attachment.addresses if ":" in address), "")
     configs = attachment_configs(task, attachment.network)
-    return _filled(
-        {
-            "IPAMConfig": ip and _filled({"IPv4Address": ip, "IPv6Address": ip6}),
-            "MacAddress": ip and mac_of(ip),
-            "DriverOpts": {key: value for config in configs for key, value in config.driver_opts.items()},
-        }
-    )
+    ipam = ip and _filled({"IPv4Address": ip, "IPv6Address": ip6})
+    options = {key: value for config in configs for key, value in config.driver_opts.items()}
+    return _filled({"IPAMConfig": ipam, "MacAddress": ip and mac_of(ip), "DriverOpts": options})
 
 
 def attaches(task: Task) -> bool:
@@ -186,13 +182,7 @@ def _host_config(task: Task, spec: specs.ContainerSpec) -> dict[str, Any]:
 def _resources(spec: specs.TaskSpec) -> dict[str, Any]:
     requirements = spec.resources or specs.ResourceRequirements()
     limits = requirements.limits or specs.Limits()  # reservations are only for the scheduler, as in Swarm
-    found = _filled(
-        {
-            "NanoCpus": limits.nano_cpus,
-            "Memory": limits.memory_bytes,
-            "PidsLimit": limits.pids,
-        }
-    )
+    found = _filled({"NanoCpus": limits.nano_cpus, "Memory": limits.memory_bytes, "PidsLimit": limits.pids})
     swap = requirements.swap_bytes
     if swap is not None:
         # The engine counts memory and swap together; -1 is "no limit" to both.

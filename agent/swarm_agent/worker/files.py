@@ -146,10 +146,8 @@ class FileStore:
         self.root.chmod(0o700)
         if not self._in_memory or filesystem_of(self.root) in _MEMORY_FILESYSTEMS:
             return
-        done = subprocess.run(
-            ["mount", "-t", "tmpfs", "-o", "nosuid,nodev,mode=0700", "swarm-agent-files", str(self.root)],
-            capture_output=True, text=True, check=False,
-        )  # fmt: skip
+        command = ["mount", "-t", "tmpfs", "-o", "nosuid,nodev,mode=0700", "swarm-agent-files", str(self.root)]
+        done = subprocess.run(command, capture_output=True, text=True, check=False)
         if done.returncode != 0:
             raise FilesError(f"{self.root} is on a disk, and mounting a tmpfs there failed: {done.stderr.strip()}")
 

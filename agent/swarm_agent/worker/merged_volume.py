@@ -82,9 +82,8 @@ class MergedVolume:
     def state(self, *, with_written: bool = False) -> FolderState:
         record = self._record
         written = itertools.islice(merging.written(self._base(), self._tree), MAX_WRITTEN) if with_written else ()
-        return FolderState(
-            "" if record.begun else record.files, record.revision, record.conflicts, written=list(written)
-        )
+        files = "" if record.begun else record.files
+        return FolderState(files, record.revision, record.conflicts, written=list(written))
 
     def preview(self, wanted: Mapping[str, str], began_as: Mapping[str, str] | None = None) -> FolderState:
         """The state with what a merge of these files would do. A folder in conflict comes with the task's files."""

@@ -200,20 +200,15 @@ def describe(info: Mapping[str, Any], managed: Iterable[Mapping[str, Any]] = ())
     plugins = {(kind, name) for kind in _PLUGIN_TYPES for name in (info.get("Plugins") or {}).get(kind) or []}
     plugins.update(pair for plugin in managed if plugin.get("Enabled") for pair in _kinds(plugin))
     labels = dict(entry.partition("=")[::2] for entry in info.get("Labels") or [])
-    return objects.NodeDescription(
-        hostname=info.get("Name", ""),
-        platform=specs.Platform(architecture=info.get("Architecture", ""), os=info.get("OSType", "")),
-        resources=specs.Resources(
-            nano_cpus=int(info.get("NCPU", 0)) * 1_000_000_000,
-            memory_bytes=int(info.get("MemTotal", 0)),
-            generic_resources=msgspec.convert(info.get("GenericResources") or [], list[specs.GenericResource]),
-        ),
-        engine=objects.EngineDescription(
-            engine_version=info.get("ServerVersion", ""),
-            labels=labels,
-            plugins=[objects.PluginDescription(type=kind, name=name) for kind, name in sorted(plugins)],
-        ),
+    resources = specs.Resources(
+        nano_cpus=int(info.get("NCPU", 0)) * 1_000_000_000,
+        memory_bytes=int(info.get("MemTotal", 0)),
+        generic_resources=msgspec.convert(info.get("GenericResources") or [], list[specs.GenericResource]),
     )
+    platform = specs.Platform(architecture=info.get("Architecture", ""), os=info.get("OSType", ""))
+    described = [objects.PluginDescription(type=kind, name=name) for kind, name in sorted(plugins)]
+    engine = objects.EngineDescription(engine_version=info.get("ServerVersion", ""), labels=labels, plugins=described)
+    return objects.NodeDescription(hostname=info.get("Name", ""), platform=platform, resources=resources, engine=engine)
 
 
 def _kinds(plugin: Mapping[str, Any]) -> Iterator[tuple[str, str]]:

@@ -54,9 +54,8 @@ def _is_added(name: str, uid: int) -> bool:
 
 
 def _lacks_capability(spec: ContainerSpec, name: str) -> bool:
-    added, dropped = (
-        {it.upper().removeprefix("CAP_") for it in one} for one in (spec.capability_add, spec.capability_drop)
-    )
+    added = {it.upper().removeprefix("CAP_") for it in spec.capability_add}
+    dropped = {it.upper().removeprefix("CAP_") for it in spec.capability_drop}
     return not added & {name, "ALL"} and bool(dropped & {name, "ALL"})
 
 

@@ -97,9 +97,8 @@ async def adopt_notes(tracked: TrackedTask, view: ContainerView) -> None:
         except OSError as error:
             log.warning("task %s: cannot note its host name, so its next task may get another: %s", task.id, error)
     if tracked.status.state is TaskState.STARTING:
-        setup = plan_setup(
-            task, await host.engine.read_image_config((await host.engine.inspect(view.id)).image), places
-        )
+        image = (await host.engine.inspect(view.id)).image
+        setup = plan_setup(task, await host.engine.read_image_config(image), places)
         notes = await host.notes.read(name_note(task), setup.places if setup else ())
         is_begun = any(note and note.is_half_set_up for note in notes)
         if setup and (is_begun or not await _have_files(setup.places)):

@@ -105,9 +105,8 @@ async def _create(tracked: TrackedTask, spec: ContainerSpec, values: Mapping[str
     try:
         async with _guard_volumes(tracked, starting=False):
             own = await subpaths.for_engine(host.engine, [as_volume(task, mount) for mount in spec.mounts])
-            body, later = _build_request(
-                tracked, msgspec.structs.replace(spec, image=image, mounts=own + mounts), networks
-            )
+            resolved = msgspec.structs.replace(spec, image=image, mounts=own + mounts)
+            body, later = _build_request(tracked, resolved, networks)
             await host.log_limit.add_to(body)
             await _plan_start(tracked, body)
             created = await host.engine.create(task.name, body)

@@ -103,9 +103,8 @@ def _alive(facts: TaskFacts) -> Decision:
     view = facts.container
     if view is None or facts.forgotten:
         return failed(facts.state, FORGOTTEN if facts.forgotten else GONE)
-    starts = view.life is ContainerPhase.CREATED or (
-        view.life is ContainerPhase.RUNNING and view.health is HealthState.STARTING
-    )
+    awaits_health = view.life is ContainerPhase.RUNNING and view.health is HealthState.STARTING
+    starts = view.life is ContainerPhase.CREATED or awaits_health
     if starts and facts.networked and not facts.announced:
         return Decision(Step.ANNOUNCE)
     if view.life is ContainerPhase.CREATED:

@@ -22,13 +22,10 @@ from .gotemplate import TemplateError, expand
 def context(task: Task, node: Node, hostname: str) -> dict[str, Any]:
     """The root value of a task's templates. `hostname` is used until the node's own description is known."""
     described = node.description
+    platform = GoStruct(Architecture=described.platform.architecture, OS=described.platform.os)
     return GoStruct(
         Service=GoStruct(ID=task.service_id, Name=task.service_name, Labels=task.service_labels),
-        Node=GoStruct(
-            ID=task.node_id or node.id,
-            Hostname=described.hostname or hostname,
-            Platform=GoStruct(Architecture=described.platform.architecture, OS=described.platform.os),
-        ),
+        Node=GoStruct(ID=task.node_id or node.id, Hostname=described.hostname or hostname, Platform=platform),
         Task=GoStruct(ID=task.id, Name=task.name, Slot=str(task.slot or task.node_id)),
     )
 
@@ -43,12 +40,9 @@ def expand_spec(spec: ContainerSpec, values: Mapping[str, Any]) -> ContainerSpec
             raise TemplateError(f"expanding {part} failed: {error}") from None
 
     variables = [entry.partition("=") for entry in spec.env]  # only the value of NAME=VALUE is a template
-    return replace(
-        spec,
-        env=[name + equals + text("env", value) for name, equals, value in variables],
-        mounts=[_expand_mount(mount, partial(text, "mounts")) for mount in spec.mounts],
-        hostname=text("hostname", spec.hostname),
-    )
+    env = [name + equals + text("env", value) for name, equals, value in variables]
+    mounts = [_expand_mount(mount, partial(text, "mounts")) for mount in spec.mounts]
+    return replace(spec, env=env, mounts=mounts, hostname=text("hostname", spec.hostname))
 
 
 def _expand_mount(mount: Mount, text: Callable[[str], str]) -> Mount:

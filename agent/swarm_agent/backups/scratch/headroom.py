@@ -44,10 +44,8 @@ def require(folder: Path, space: int, memory: int) -> None:
     """Raises Postponed."""
     for what, needed, spare in (("disk space", space, spare_space(folder)), ("memory", memory, spare_memory())):
         if spare < needed:
-            raise Postponed(
-                f"it needs {format_size(needed)} of {what}, "
-                f"but the host has only {format_size(max(spare, 0))} available"
-            )
+            available = format_size(max(spare, 0))
+            raise Postponed(f"it needs {format_size(needed)} of {what}, but the host has only {available} available")
 
 
 async def watch(folder: Path) -> None:

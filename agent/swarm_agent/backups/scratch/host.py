@@ -77,10 +77,8 @@ class HostProofs:
             elif is_clean:
                 await self._carry_out(order)
             else:
-                self._report(
-                    order.id,
-                    result=ProofResult(ProofVerdict.POSTPONED, "the host cannot clean up after an earlier proof"),
-                )
+                postponed = ProofResult(ProofVerdict.POSTPONED, "the host cannot clean up after an earlier proof")
+                self._report(order.id, result=postponed)
 
     async def _carry_out(self, order: ProofOrder) -> None:
         """The result follows the sweep, so nothing is left when a user hears of it."""

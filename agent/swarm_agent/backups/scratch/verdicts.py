@@ -65,9 +65,8 @@ def without_control(copy: ServiceCopy, real: StartResult) -> ProofResult | None:
 def judge(copy: ServiceCopy, real: StartResult, control: StartResult, changes: Sequence[FileChanges]) -> ProofResult:
     if real.fault and real.reach < control.reach and not says_replicated(copy.task.service_labels):
         advice = f"if its data needs other hosts, set {VERIFY_COMMAND} or {VERIFY_START}"
-        return ProofResult(
-            ProofVerdict.FAILED, f"{real.fault}, which does not happen on empty folders; {advice}", real.output
-        )
+        reason = f"{real.fault}, which does not happen on empty folders; {advice}"
+        return ProofResult(ProofVerdict.FAILED, reason, real.output)
     for volume in changes:
         if _began_anew(volume) and (volume.is_empty or len(volume.created) >= MANY):
             return ProofResult(ProofVerdict.FAILED, f"the service initialized new data: {_lacks(volume)}", real.output)

@@ -17,9 +17,8 @@ AFTER_KILL = 600  # seconds; a kill frees memory at once, so the shortage itself
 async def find_shortage(kills: MemoryKills, meminfo: Path = Path("/proc/meminfo")) -> list[Fault]:
     kills.take_sample()
     if kills.had_shortage_within(AFTER_KILL):
-        return [
-            Fault(check=MEMORY, detail=f"a task was killed for lack of memory in the last {AFTER_KILL // 60} minutes")
-        ]
+        symptom = f"a task was killed for lack of memory in the last {AFTER_KILL // 60} minutes"
+        return [Fault(check=MEMORY, detail=symptom)]
     kibibytes = read_numbers(meminfo)
     if "MemAvailable" not in kibibytes:
         return [Fault(check=MEMORY, detail=f"cannot read {meminfo}", untested=True)]

@@ -147,11 +147,8 @@ async def inspect_foreign(engine: EngineHttp, listed: HostContainer) -> ForeignC
     if found is None:
         return None
     has_run = not found["State"]["StartedAt"].startswith("0001-")
-    mounts = [
-        ForeignMount(it.type, it.name or it.source, it.destination, it.is_writable)
-        for it in listed.mounts or ()
-        if it.type in ("volume", "bind")
-    ]
+    with_data = [it for it in listed.mounts or () if it.type in ("volume", "bind")]
+    mounts = [ForeignMount(it.type, it.name or it.source, it.destination, it.is_writable) for it in with_data]
     return ForeignContainer(
         id=listed.id,
         name=listed.name,

@@ -1,13 +1,15 @@
 # Copyright: swarm.cluster contributors
 # GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
 # SPDX-License-Identifier: GPL-3.0-or-later
-"""Attributes that the modules of the collection share."""
+"""The author and the attributes that the modules of the collection share."""
 
 from __future__ import annotations
 
 
 class ModuleDocFragment:
     DOCUMENTATION = r"""
+author:
+  - swarm.cluster contributors (@swarm-cluster)
 attributes:
   check_mode:
     description: Can run in check mode and report what would change, without changing it.
@@ -25,6 +27,8 @@ attributes:
 options: {}
 """
     INFO = r"""
+author:
+  - swarm.cluster contributors (@swarm-cluster)
 attributes:
   check_mode:
     description: Can run in check mode. The module never changes anything.

@@ -14,8 +14,6 @@ description:
   - The steps of the playbook C(swarm.cluster.reboot) that run on a manager.
   - Unlike a drain, an absence leaves volumes on their host, and moves each service's tasks one at a time.
 version_added: 0.7.0
-author:
-  - swarm.cluster contributors (@swarm-cluster)
 extends_documentation_fragment:
   - swarm.cluster.attributes
   - swarm.cluster.connection

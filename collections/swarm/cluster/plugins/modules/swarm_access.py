@@ -18,8 +18,6 @@ description:
     of a stack that does not exist, and of privileges that amount to root.
   - Where the key logs in as another user, it keeps the permissions of that user.
 version_added: 0.7.0
-author:
-  - swarm.cluster contributors (@swarm-cluster)
 extends_documentation_fragment:
   - swarm.cluster.attributes
   - swarm.cluster.connection

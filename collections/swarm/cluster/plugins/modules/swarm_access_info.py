@@ -13,8 +13,6 @@ short_description: Read the cluster's access keys
 description:
   - Returns the ssh keys that have a role, including expired keys. The module runs on a manager.
 version_added: 0.7.0
-author:
-  - swarm.cluster contributors (@swarm-cluster)
 extends_documentation_fragment:
   - swarm.cluster.attributes.info
   - swarm.cluster.connection

@@ -26,8 +26,6 @@ description:
   - A version below the feature level of the host's cluster is refused.
   - A manager with autolock is unlocked after its restart, with the unlock key that the module read beforehand.
 version_added: 0.1.0
-author:
-  - swarm.cluster contributors (@swarm-cluster)
 extends_documentation_fragment:
   - swarm.cluster.attributes
 options:

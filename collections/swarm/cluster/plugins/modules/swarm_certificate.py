@@ -21,8 +21,6 @@ description:
   - A root certificate is never reissued, because its clients would then see a different root. To replace it, remove
     its files.
 version_added: 0.2.0
-author:
-  - swarm.cluster contributors (@swarm-cluster)
 extends_documentation_fragment:
   - swarm.cluster.attributes
 options:

@@ -18,8 +18,6 @@ description:
     O(join_token).
   - Omitted settings are not changed.
 version_added: 0.1.0
-author:
-  - swarm.cluster contributors (@swarm-cluster)
 extends_documentation_fragment:
   - swarm.cluster.attributes
   - swarm.cluster.connection

@@ -13,8 +13,6 @@ short_description: Manage a config in the cluster
 description:
   - Creates a config if it does not exist. Diffs show its content, so store passwords in a secret instead.
 version_added: 0.2.0
-author:
-  - swarm.cluster contributors (@swarm-cluster)
 extends_documentation_fragment:
   - swarm.cluster.attributes
   - swarm.cluster.connection

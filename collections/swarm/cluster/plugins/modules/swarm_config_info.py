@@ -14,8 +14,6 @@ description:
   - Returns configs with their content. C(Spec.Data) contains it in base64, as the API returns it. C(Text) contains it
     as text.
 version_added: 0.2.0
-author:
-  - swarm.cluster contributors (@swarm-cluster)
 extends_documentation_fragment:
   - swarm.cluster.attributes.info
   - swarm.cluster.connection

@@ -14,8 +14,6 @@ description:
   - Writes a docker CLI context, which gives an endpoint a name. The file is in the home directory of the user that runs
     the module.
 version_added: 0.1.0
-author:
-  - swarm.cluster contributors (@swarm-cluster)
 extends_documentation_fragment:
   - swarm.cluster.attributes
 options:

@@ -14,8 +14,6 @@ description:
   - Does what C(swarm disk prune) and C(swarm disk release) do. It runs on a manager.
   - It never deletes a volume's current data or a backup. Check mode lists the copies.
 version_added: 0.8.0
-author:
-  - swarm.cluster contributors (@swarm-cluster)
 extends_documentation_fragment:
   - swarm.cluster.attributes
   - swarm.cluster.connection

@@ -13,8 +13,6 @@ short_description: Show what uses the hosts' disks
 description:
   - Returns what C(swarm disk usage) shows. It runs on a manager, and waits up to half an hour for the hosts.
 version_added: 0.8.0
-author:
-  - swarm.cluster contributors (@swarm-cluster)
 extends_documentation_fragment:
   - swarm.cluster.attributes.info
   - swarm.cluster.connection

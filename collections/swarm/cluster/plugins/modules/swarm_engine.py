@@ -29,8 +29,6 @@ description:
   - An engine in Docker's own swarm mode cannot have C(live-restore). Unless O(options) disables that option, the module
     leaves such an engine and its options as they are, and warns.
 version_added: 0.1.0
-author:
-  - swarm.cluster contributors (@swarm-cluster)
 extends_documentation_fragment:
   - swarm.cluster.attributes
 options:

@@ -14,8 +14,6 @@ description:
   - Stores variables for one stack, as C(swarm env) does. The stack need not exist yet. Its next deployment uses them.
   - The result and the diff name the variables, and never show a value.
 version_added: 0.7.0
-author:
-  - swarm.cluster contributors (@swarm-cluster)
 extends_documentation_fragment:
   - swarm.cluster.attributes
   - swarm.cluster.connection

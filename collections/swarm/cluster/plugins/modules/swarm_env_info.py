@@ -13,8 +13,6 @@ short_description: List the variables that the cluster keeps
 description:
   - Returns the names of stored variables, who has set them, and when. It returns no value.
 version_added: 0.7.0
-author:
-  - swarm.cluster contributors (@swarm-cluster)
 extends_documentation_fragment:
   - swarm.cluster.attributes.info
   - swarm.cluster.connection

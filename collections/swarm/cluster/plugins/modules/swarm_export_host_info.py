@@ -14,8 +14,6 @@ description:
   - Reads the names of the host's volumes, and the secrets and anonymous volumes of its running tasks. It needs root.
   - The result has the values of secrets, so set C(no_log) on the task.
 version_added: 0.9.0
-author:
-  - swarm.cluster contributors (@swarm-cluster)
 extends_documentation_fragment:
   - swarm.cluster.attributes.info
 options:

@@ -17,8 +17,6 @@ description:
   - By default, the module reads a Docker Swarm through the engine's socket. Use the agent's socket to read a cluster of
     this project.
 version_added: 0.2.0
-author:
-  - swarm.cluster contributors (@swarm-cluster)
 extends_documentation_fragment:
   - swarm.cluster.attributes.info
 options:

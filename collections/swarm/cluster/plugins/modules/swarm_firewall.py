@@ -15,8 +15,6 @@ description:
     or nftables rule set with a default-deny policy. A host without any of these stays as it is.
   - The rules persist across reboots. They only accept traffic, and the module changes no other rule.
 version_added: 0.7.0
-author:
-  - swarm.cluster contributors (@swarm-cluster)
 extends_documentation_fragment:
   - swarm.cluster.attributes
 attributes:

@@ -15,8 +15,6 @@ description:
   - It changes nothing, but refreshes the package lists if they lack a package that the host needs.
   - If the host's Python is missing or too old, it may return only C(hostname), C(python) and C(findings).
 version_added: 0.1.0
-author:
-  - swarm.cluster contributors (@swarm-cluster)
 extends_documentation_fragment:
   - swarm.cluster.attributes.info
 options:

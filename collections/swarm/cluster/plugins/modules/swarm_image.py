@@ -14,8 +14,6 @@ description:
   - Copies an image from one host of the cluster to others. No registry is needed.
   - Services do not need this module. A host fetches a task's image automatically if it is missing.
 version_added: 0.5.0
-author:
-  - swarm.cluster contributors (@swarm-cluster)
 extends_documentation_fragment:
   - swarm.cluster.attributes
   - swarm.cluster.connection

@@ -19,8 +19,6 @@ description:
   - A service is skipped if it needs a secret whose value is missing, or a consent that O(allow) lacks. RV(skipped)
     gives the reason. The module imports the rest and does not fail, so test RV(complete).
 version_added: 0.2.0
-author:
-  - swarm.cluster contributors (@swarm-cluster)
 extends_documentation_fragment:
   - swarm.cluster.attributes
   - swarm.cluster.connection

@@ -15,8 +15,6 @@ description:
     its services.
   - In check mode, a host without an agent is reported as not in a cluster. This lets you test playbooks on new hosts.
 version_added: 0.1.0
-author:
-  - swarm.cluster contributors (@swarm-cluster)
 extends_documentation_fragment:
   - swarm.cluster.attributes.info
   - swarm.cluster.connection

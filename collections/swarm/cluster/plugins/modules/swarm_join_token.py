@@ -14,8 +14,6 @@ description:
   - Replaces join tokens, which invalidates the old ones. Hosts that are already in the cluster are not affected.
   - The module is idempotent only with O(revoke). Without it, every run creates a new token.
 version_added: 0.2.0
-author:
-  - swarm.cluster contributors (@swarm-cluster)
 extends_documentation_fragment:
   - swarm.cluster.attributes
   - swarm.cluster.connection

@@ -15,8 +15,6 @@ description:
     C(no_log).
   - In check mode, the tokens are empty if the cluster does not exist yet.
 version_added: 0.1.0
-author:
-  - swarm.cluster contributors (@swarm-cluster)
 extends_documentation_fragment:
   - swarm.cluster.attributes.info
   - swarm.cluster.connection

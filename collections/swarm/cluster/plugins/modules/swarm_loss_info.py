@@ -14,8 +14,6 @@ description:
   - Returns what C(swarm explain --lose) shows. It runs on a manager.
   - Without options, it answers for each host that is up, one at a time.
 version_added: 0.7.0
-author:
-  - swarm.cluster contributors (@swarm-cluster)
 extends_documentation_fragment:
   - swarm.cluster.attributes.info
   - swarm.cluster.connection

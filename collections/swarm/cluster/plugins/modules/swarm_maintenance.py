@@ -14,8 +14,6 @@ description:
   - Turns a stack's maintenance mode on or off, as C(swarm maintenance) does, and waits until the routers apply it.
   - The routers then answer the stack's routes with status 503. No task restarts, and no deployment ends the mode.
 version_added: 0.8.0
-author:
-  - swarm.cluster contributors (@swarm-cluster)
 extends_documentation_fragment:
   - swarm.cluster.attributes
   - swarm.cluster.connection

@@ -21,8 +21,6 @@ description:
   - The results are the same before a cluster is installed and while it runs. The module changes nothing and requires
     root.
 version_added: 0.1.0
-author:
-  - swarm.cluster contributors (@swarm-cluster)
 extends_documentation_fragment:
   - swarm.cluster.attributes.info
 options:

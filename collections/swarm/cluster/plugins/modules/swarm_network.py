@@ -16,8 +16,6 @@ description:
   - A network cannot be modified. If it differs from the options, the module fails and lists the differences. With
     O(recreate=true), the module recreates the network instead, if no service uses it.
 version_added: 0.2.0
-author:
-  - swarm.cluster contributors (@swarm-cluster)
 extends_documentation_fragment:
   - swarm.cluster.attributes
   - swarm.cluster.connection

@@ -13,8 +13,6 @@ short_description: Read networks of the cluster
 description:
   - Returns networks as the API returns them.
 version_added: 0.2.0
-author:
-  - swarm.cluster contributors (@swarm-cluster)
 extends_documentation_fragment:
   - swarm.cluster.attributes.info
   - swarm.cluster.connection

@@ -16,8 +16,6 @@ description:
   - A manager is demoted before it leaves or is removed. The demotion is refused if the remaining managers would have no
     quorum.
 version_added: 0.1.0
-author:
-  - swarm.cluster contributors (@swarm-cluster)
 extends_documentation_fragment:
   - swarm.cluster.attributes
   - swarm.cluster.connection

@@ -19,8 +19,6 @@ description:
   - It warns of each volume that the copy does not cover. If it changes nothing, a late or failed copy is a warning too.
   - Keep O(repository), O(keys) and O(password) outside the cluster. You need them to restore the cluster.
 version_added: 0.7.0
-author:
-  - swarm.cluster contributors (@swarm-cluster)
 extends_documentation_fragment:
   - swarm.cluster.attributes
   - swarm.cluster.connection

@@ -15,8 +15,6 @@ description:
   - The option C(preview) of M(swarm.cluster.swarm_stack) deploys and removes the previews.
   - Their stored variables and access keys are those of the stack C(PROJECT-previews).
 version_added: 0.9.0
-author:
-  - swarm.cluster contributors (@swarm-cluster)
 extends_documentation_fragment:
   - swarm.cluster.attributes
   - swarm.cluster.connection

@@ -14,8 +14,6 @@ description:
   - Returns the problems that C(swarm status) and the web page show. It runs on a manager.
   - It fails if the problems are unknown, for example on a worker.
 version_added: 0.7.0
-author:
-  - swarm.cluster contributors (@swarm-cluster)
 extends_documentation_fragment:
   - swarm.cluster.attributes.info
   - swarm.cluster.connection

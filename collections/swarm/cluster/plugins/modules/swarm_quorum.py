@@ -14,8 +14,6 @@ description:
   - These are the steps of the playbook C(swarm.cluster.recover). Use the playbook, because it first compares all hosts.
   - A recovery cannot be undone. The other managers discard their state when they learn of the recovery.
 version_added: 0.7.0
-author:
-  - swarm.cluster contributors (@swarm-cluster)
 extends_documentation_fragment:
   - swarm.cluster.attributes
   - swarm.cluster.connection

@@ -16,8 +16,6 @@ description:
   - Use it as a gate between the steps of host maintenance. On a timeout, the error lists the remaining problems. The
     module changes nothing.
 version_added: 0.2.0
-author:
-  - swarm.cluster contributors (@swarm-cluster)
 extends_documentation_fragment:
   - swarm.cluster.attributes.info
   - swarm.cluster.connection

@@ -13,8 +13,6 @@ short_description: Prepare a host for its reboot, and check it afterwards
 description:
   - The steps of the playbook C(swarm.cluster.reboot) that run on the host itself. The module reboots nothing.
 version_added: 0.7.0
-author:
-  - swarm.cluster contributors (@swarm-cluster)
 extends_documentation_fragment:
   - swarm.cluster.attributes
   - swarm.cluster.connection

@@ -16,8 +16,6 @@ description:
   - No managed volume starts empty. If some data has no backup, the module fails before it changes anything.
   - Check mode returns the plan, even if a real run would be refused. For the plan, hosts read the lists of backups.
 version_added: 0.7.0
-author:
-  - swarm.cluster contributors (@swarm-cluster)
 extends_documentation_fragment:
   - swarm.cluster.attributes
   - swarm.cluster.connection

@@ -15,8 +15,6 @@ description:
   - Between V(restored) and V(finished), the other hosts join and M(swarm.cluster.swarm_recovery) restores the volumes.
     Until V(finished), the cluster writes to no repository outside of its hosts.
 version_added: 0.7.0
-author:
-  - swarm.cluster contributors (@swarm-cluster)
 extends_documentation_fragment:
   - swarm.cluster.attributes
   - swarm.cluster.connection

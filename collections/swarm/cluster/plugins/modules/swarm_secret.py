@@ -16,8 +16,6 @@ description:
     C(swarm.cluster.content). It also reads the label C(ansible_key) of C(community.docker.docker_secret). If a secret
     has neither label, the module warns and does not change it.
 version_added: 0.2.0
-author:
-  - swarm.cluster contributors (@swarm-cluster)
 extends_documentation_fragment:
   - swarm.cluster.attributes
   - swarm.cluster.connection

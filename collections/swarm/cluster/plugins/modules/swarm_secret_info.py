@@ -13,8 +13,6 @@ short_description: Read secrets of the cluster
 description:
   - Returns the names, labels and timestamps of secrets. Their content cannot be read.
 version_added: 0.2.0
-author:
-  - swarm.cluster contributors (@swarm-cluster)
 extends_documentation_fragment:
   - swarm.cluster.attributes.info
   - swarm.cluster.connection

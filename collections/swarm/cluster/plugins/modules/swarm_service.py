@@ -18,8 +18,6 @@ description:
     observed state. Run the module again to resume a paused update, or to repeat a job that has failed.
   - O(state=present) neither waits for a scheduled job nor repeats it.
 version_added: 0.1.0
-author:
-  - swarm.cluster contributors (@swarm-cluster)
 extends_documentation_fragment:
   - swarm.cluster.attributes
   - swarm.cluster.connection

@@ -13,8 +13,6 @@ short_description: Read services of the cluster
 description:
   - Returns services as the API returns them. Each service also has its task counts and a short C(Summary).
 version_added: 0.2.0
-author:
-  - swarm.cluster contributors (@swarm-cluster)
 extends_documentation_fragment:
   - swarm.cluster.attributes.info
   - swarm.cluster.connection

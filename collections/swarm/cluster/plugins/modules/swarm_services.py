@@ -15,8 +15,6 @@ description:
   - Handles the items in order, and waits for each before it begins the next. After a failed item it goes on, and the
     task fails at the end. If you interrupt Ansible, it begins no further item.
 version_added: 0.9.0
-author:
-  - swarm.cluster contributors (@swarm-cluster)
 extends_documentation_fragment:
   - swarm.cluster.attributes
   - swarm.cluster.connection

@@ -20,8 +20,6 @@ description:
   - Service settings that the file omits are reset to their defaults. The exception is the number of tasks, which is
     kept if C(deploy.replicas) is omitted.
 version_added: 0.2.0
-author:
-  - swarm.cluster contributors (@swarm-cluster)
 extends_documentation_fragment:
   - swarm.cluster.attributes
   - swarm.cluster.connection

@@ -14,8 +14,6 @@ description:
   - Returns tasks as the API returns them. C(Summary) adds human-readable names.
   - O(name) matches a task ID, a task name such as V(web.1), or a service name. O(labels) matches the task's labels.
 version_added: 0.2.0
-author:
-  - swarm.cluster contributors (@swarm-cluster)
 extends_documentation_fragment:
   - swarm.cluster.attributes.info
   - swarm.cluster.connection

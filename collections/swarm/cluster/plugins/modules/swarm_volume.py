@@ -15,8 +15,6 @@ description:
   - A service with the label C(swarm.volumes=managed) creates its volumes, so declare the service first, or set
     O(adopt).
 version_added: 0.5.0
-author:
-  - swarm.cluster contributors (@swarm-cluster)
 extends_documentation_fragment:
   - swarm.cluster.attributes
   - swarm.cluster.connection

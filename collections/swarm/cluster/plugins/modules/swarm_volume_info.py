@@ -14,8 +14,6 @@ description:
   - Returns each managed volume with its owner, size, services, move, last backup, last proof and off-site copy.
     It runs on a manager.
 version_added: 0.5.0
-author:
-  - swarm.cluster contributors (@swarm-cluster)
 extends_documentation_fragment:
   - swarm.cluster.attributes.info
   - swarm.cluster.connection

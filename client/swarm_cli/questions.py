@@ -66,9 +66,8 @@ def read_consent(options: argparse.Namespace) -> Consent:
         return _ask(*"\n".join(map(str, findings)).split("\n"), f"Allow {findings[0].words}?")
 
     given = vars(options)
-    return Consent.from_options(
-        given, ask if is_attended() and not (given.get("dry_run") or given.get("yes")) else None
-    )
+    may_ask = is_attended() and not (given.get("dry_run") or given.get("yes"))
+    return Consent.from_options(given, ask if may_ask else None)
 
 
 def ask_to_overwrite(path: str | os.PathLike[str], yes: bool) -> None:

@@ -20,9 +20,8 @@ def by_node(manager: Manager) -> dict[str, tuple[str, int]]:
     for endpoint in endpoints:
         if silence.find_reason(endpoint) or (address := resolve_ssh_address(endpoint)) is None:
             continue
-        login = (
-            contextlib.nullcontext(manager) if endpoint == manager.endpoint else connect_manager(Target((endpoint,)))
-        )
+        is_connected = endpoint == manager.endpoint
+        login = contextlib.nullcontext(manager) if is_connected else connect_manager(Target((endpoint,)))
         with contextlib.suppress(ClientError), login as reached:
             found[read_membership(reached.client)["NodeID"]] = address
     return found

@@ -119,9 +119,8 @@ def backups(client: Client, console: Console, name: str, as_json: bool) -> None:
     for copy in found.get("Copies", ()):
         console.print(f"  {place(copy)}")
     if job := found.get("Job"):
-        console.print(
-            f"A {job['Action']} runs since {format_stamp(job['StartedAt'])}. The list was read before that job started."
-        )
+        started = format_stamp(job["StartedAt"])
+        console.print(f"A {job['Action']} runs since {started}. The list was read before that job started.")
     if keep := found.get("Keep"):
         console.print("\n".join([f"Retention: {describe_keep(keep)}", *describe_former_keep(found)]))
     if next_at := found["Health"].get("NextAt"):

@@ -115,9 +115,8 @@ def _show_state(client: Client, console: Console, swarm: dict[str, Any]) -> None
     elif not swarm.get("ControlAvailable"):
         return
     if levels := client.optional("/swarm-agent/v1/level"):
-        console.print(
-            f"feature level: cluster {levels.get('Cluster') or 'unknown'}, this host's agent {levels['Agent']}"
-        )
+        cluster_level = levels.get("Cluster") or "unknown"
+        console.print(f"feature level: cluster {cluster_level}, this host's agent {levels['Agent']}")
     if not swarm.get("ControlAvailable"):
         managers = ", ".join(peer["Addr"] for peer in swarm.get("RemoteManagers") or [])
         console.print(f"role: worker; managers: {managers}")

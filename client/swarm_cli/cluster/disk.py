@@ -115,9 +115,8 @@ def _format_plan(plan: disks.PrunePlan) -> TextTable:
         for copy in copies:
             changed = format_stamp(copy["ChangedAt"]) if copy["ChangedAt"] else ""
             note = ("last copy: " if copy["Standing"] == disks.LAST_COPY else "") + copy["Reason"]
-            table.add_row(
-                action, copy["Hostname"], copy["Volume"], copy["ID"], format_size(copy["Size"]), changed, note
-            )
+            size = format_size(copy["Size"])
+            table.add_row(action, copy["Hostname"], copy["Volume"], copy["ID"], size, changed, note)
     return table
 
 

@@ -78,9 +78,8 @@ def copies(client: Client, console: Console, as_json: bool, without: str, wait: 
         console.print(spares(found))
     for one in found if without else ():
         if one["Services"] and not one["Hosts"] and one["State"] != "checking":
-            raise ClientError(
-                f"only this host has {one['Reference']}, which {', '.join(one['Services'])} needs: {one['Reason']}"
-            )
+            services = ", ".join(one["Services"])
+            raise ClientError(f"only this host has {one['Reference']}, which {services} needs: {one['Reason']}")
 
 
 def spares(found: list[ImageSafety]) -> TextTable:
@@ -128,9 +127,8 @@ def push(client: Client, console: Console, image: str, nodes: list[str], source:
         console.print(f"{host}: {'has it' if result == image_copies.DONE else result}")
     failed = sorted(host for host, result in reported.items() if result != image_copies.DONE)
     if failed:
-        raise ClientError(
-            f"{len(failed)} of {format_count(len(reported), 'host')} did not get {image}: {', '.join(failed)}"
-        )
+        all_hosts = format_count(len(reported), "host")
+        raise ClientError(f"{len(failed)} of {all_hosts} did not get {image}: {', '.join(failed)}")
 
 
 def short(image: str) -> str:

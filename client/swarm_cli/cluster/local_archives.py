@@ -97,9 +97,8 @@ def _packed(folder: Path) -> Iterator[bytes]:
                     yield file.read(min(PIECE, entry.size - start))
             yield bytes(-entry.size % tarfile.BLOCKSIZE)
     if changed := dict(_survey(folder)).items() ^ before.items():
-        raise ClientError(
-            f"{max(changed)[0]} changed while the folder was being read; stop the program that writes there"
-        )
+        changed_path = max(changed)[0]
+        raise ClientError(f"{changed_path} changed while the folder was being read; stop the program that writes there")
     yield bytes(2 * tarfile.BLOCKSIZE)
 
 
@@ -115,9 +114,8 @@ def check_target(target: str) -> None:
     if target != PIPE and os.path.lexists(target):
         raise ClientError(f"{target} exists", remedy="choose a new name")
     if Path(target).suffix in (".zst", ".zip"):
-        raise ClientError(
-            "cannot write .zst or .zip archives", remedy=f"use one of {', '.join(_SUFFIXES)}, or - with a pipe"
-        )
+        suffixes = ", ".join(_SUFFIXES)
+        raise ClientError("cannot write .zst or .zip archives", remedy=f"use one of {suffixes}, or - with a pipe")
 
 
 def write(target: str, pieces: Iterable[bytes]) -> None:

@@ -28,9 +28,8 @@ def show_losses(client: Client, console: Console, hosts: list[str], as_json: boo
         verb = "are" if "," in one["ID"] or hosts == [ALL] else "is"
         console.print(f"If {to_one_line(one['Hostname'], _LONGEST)} {verb} lost:", style="bold")
         for finding in one["Findings"]:
-            severity, text, remedy = (
-                to_one_line(it, _LONGEST) for it in (finding["Severity"], finding["Text"], finding["Remedy"])
-            )
+            fields = (finding["Severity"], finding["Text"], finding["Remedy"])
+            severity, text, remedy = (to_one_line(it, _LONGEST) for it in fields)
             console.print(f"  {severity:8} {text}", style=_STYLES.get(severity))
             if remedy:
                 console.print(f"  {'':8} remedy: {remedy}")

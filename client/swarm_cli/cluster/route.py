@@ -140,9 +140,8 @@ def set_(client: Client, console: Console, changes: list[str]) -> None:
     before, wanted = read_labels(client), dict(map(_change, changes))
     for label, value in wanted.items():
         if not value and label not in before and label not in router_settings.CLUSTER_LABELS:
-            raise ClientError(
-                f"there is no setting {label.removeprefix(http_labels.PREFIX)}", remedy="see: swarm route set"
-            )
+            setting = label.removeprefix(http_labels.PREFIX)
+            raise ClientError(f"there is no setting {setting}", remedy="see: swarm route set")
     if wanted:
         set_labels(client, wanted)
     for label, earlier in before.items():
@@ -151,9 +150,8 @@ def set_(client: Client, console: Console, changes: list[str]) -> None:
     labels = read_labels(client)
     table = TextTable("SETTING", "VALUE")
     for label, (field, _) in router_settings.CLUSTER_LABELS.items():
-        table.add_row(
-            label.removeprefix(http_labels.PREFIX), _shown(labels.get(label), getattr(RouterSettings(), field))
-        )
+        default = getattr(RouterSettings(), field)
+        table.add_row(label.removeprefix(http_labels.PREFIX), _shown(labels.get(label), default))
     console.print(table)
     with contextlib.suppress(ValueError):  # labels of another release
         if warning := router_settings.settings(labels).too_much_trust:

@@ -88,10 +88,8 @@ def plain(state: State, now: int) -> list[Text]:
 def head(state: State, error: str = "") -> list[Text]:
     """The cluster's summary sentence, with its host, service and task counts."""
     summary = state["summary"]
-    sizes = ", ".join(
-        format_count(len(found), word)
-        for word, found in (("host", state["nodes"]), ("service", state["services"]), ("task", present(state)))
-    )
+    counted = (("host", state["nodes"]), ("service", state["services"]), ("task", present(state)))
+    sizes = ", ".join(format_count(len(found), word) for word, found in counted)
     line = Text.assemble(("● ", STYLES.get(summary["state"], "")), (summary["text"], "bold"), (f"   {sizes}", "dim"))
     return [line, Text(error, "red")] if error else [line]
 
@@ -259,13 +257,10 @@ def row(service: dict[str, Any], now: int) -> list[Text]:
     """Name, tasks, image, ports, and when it was deployed or its update state."""
     ports = ", ".join(f"{port['published']}→{port['target']}/{port['protocol']}" for port in service["ports"])
     update = (service["update"] or {}).get("state", "completed")
-    return [
-        Text(service["name"], colour(service["id"])),
-        _count(service),
-        Text(service["image"].partition("@")[0]),
-        Text(ports.replace("/tcp", "")),
-        Text(age(service["updated"], now) if update.endswith("completed") else update.replace("_", " ")),
-    ]
+    name = Text(service["name"], colour(service["id"]))
+    image = service["image"].partition("@")[0]
+    status = age(service["updated"], now) if update.endswith("completed") else update.replace("_", " ")
+    return [name, _count(service), Text(image), Text(ports.replace("/tcp", "")), Text(status)]
 
 
 def table(rows: list[list[Text]], width: int) -> list[Text]:

@@ -117,13 +117,10 @@ def import_(
     if not allow_empty and _exists(client, volume):
         pieces = placeholders.require_data(pieces)
     try:
-        answer = client.with_timeout(SILENCE).upload(
-            _archive(host["ID"], name),
-            _counted(pieces),
-            {"Content-Type": "application/x-tar"},
-            owner=owner,
-            allow_empty=allow_empty,
-        )
+        headers = {"Content-Type": "application/x-tar"}
+        path = _archive(host["ID"], name)
+        patient_client = client.with_timeout(SILENCE)
+        answer = patient_client.upload(path, _counted(pieces), headers, owner=owner, allow_empty=allow_empty)
     except ClientError as error:
         raise ClientError(f"{error.cause}; volume {name} was not changed", remedy=error.remedy) from None
     unpacked = msgspec.convert(answer, Unpacked)
@@ -207,9 +204,8 @@ def _download(client: Client, name: str, **query: str) -> Iterator[bytes]:
         raise ClientError(volume.problem or f"volume {name} is {volume.state}; try again when it is ready")
     path = _archive(volume.node_id, name)
     try:
-        yield from _counted(
-            client.with_timeout(SILENCE).stream("GET", path, id=volume.id, generation=volume.generation, **query)
-        )
+        pieces = client.with_timeout(SILENCE).stream("GET", path, id=volume.id, generation=volume.generation, **query)
+        yield from _counted(pieces)
     except NoAnswer:
         causes = f"the connection was lost, or the volume has changed; the agent's log on {volume.hostname} says more"
         raise ClientError(f"the export is incomplete: {causes}") from None
@@ -225,10 +221,8 @@ def export(client: Client, name: str, target: str, max_pause: str) -> None:
     local_archives.write(target, _download(client, name, max_pause=max_pause))
     if target != local_archives.PIPE:
         is_yours = local_archives.is_folder(target) and os.geteuid()
-        _aside().print(
-            f"{target} has the data of {name}"
-            + ("; you own all the files, because only an archive keeps the original owners" if is_yours else "")
-        )
+        ownership = "; you own all the files, because only an archive keeps the original owners" if is_yours else ""
+        _aside().print(f"{target} has the data of {name}{ownership}")
 
 
 def dump(client: Client, name: str, snapshot: str) -> None:

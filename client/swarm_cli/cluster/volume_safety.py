@@ -20,9 +20,9 @@ def columns(volumes: list[VolumeInfo]) -> dict[str, Callable[[VolumeInfo], str]]
 
 def problems(volume: VolumeInfo) -> list[str]:
     found = [volume.proof.problem] if volume.proof and volume.proof.problem else []
-    return found + (
-        [f"the off-site copy: {volume.offsite.problem}"] if volume.offsite and volume.offsite.problem else []
-    )
+    if volume.offsite and volume.offsite.problem:
+        found.append(f"the off-site copy: {volume.offsite.problem}")
+    return found
 
 
 def details(volume: VolumeInfo) -> list[tuple[str, str]]:

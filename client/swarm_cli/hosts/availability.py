@@ -46,9 +46,8 @@ def drain(name: str, timeout: int | None, options: argparse.Namespace, output: O
     The host gets no new tasks until `swarm host activate`.
     """
     with operate(chosen(options), output, f"draining {name}") as operation:
-        name, shown = _set(
-            operation, name, "drain", swarm_drain_timeout=timeout, swarm_drop_writes=options.drop_writes or None
-        )
+        drop_writes = options.drop_writes or None
+        name, shown = _set(operation, name, "drain", swarm_drain_timeout=timeout, swarm_drop_writes=drop_writes)
     command = f"swarm --cluster {options.cluster}" if options.cluster else "swarm"
     output.heading(f"{shown} is drained. To undo it, run: {command} host activate {name}")
 
@@ -84,9 +83,8 @@ def _set(operation: Operation, name: str, wanted: str, **flags: int | None) -> t
     server = listed_as(servers, name)
     shown = name = server.name if server else name
     try:
-        settings = settings_of(
-            {it.name: hosts[it.name] for it in servers if it.is_manager or server in (it, None)}, flags
-        )
+        involved = {it.name: hosts[it.name] for it in servers if it.is_manager or server in (it, None)}
+        settings = settings_of(involved, flags)
         with _manager(operation, servers) as client:
             node_id = _node_id(operation, list_nodes(client), name, server, hosts)
             hostname = _change(operation, Access(client, False, settings.timeout), name, node_id, wanted, settings)
@@ -94,9 +92,8 @@ def _set(operation: Operation, name: str, wanted: str, **flags: int | None) -> t
     except NeedsPlaybook as reason:
         operation.output.warn([f"this takes longer, because it needs Ansible: {reason}"])
         node = reach(operation, servers, name)
-        operation.play(
-            "drain", swarm_node=node, swarm_availability=wanted, drain_checks_services=wanted == "drain", **flags
-        )
+        is_drain = wanted == "drain"
+        operation.play("drain", swarm_node=node, swarm_availability=wanted, drain_checks_services=is_drain, **flags)
     return name, shown
 
 
@@ -129,9 +126,8 @@ def _manager(operation: Operation, servers: list[Server]) -> Iterator[Client]:
     urls = dict.fromkeys([*(url for url in operation.cluster.managers if url in options), *options])
     with contextlib.ExitStack() as stack:
         try:
-            manager = stack.enter_context(
-                connect_manager(Target(tuple(map(Endpoint, urls)), operation.cluster, options))
-            )
+            target = Target(tuple(map(Endpoint, urls)), operation.cluster, options)
+            manager = stack.enter_context(connect_manager(target))
         except ClientError as error:
             raise NeedsPlaybook(str(error).partition("\n")[0]) from None
         operation.output.warn(manager.skipped)

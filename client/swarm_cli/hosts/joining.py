@@ -150,9 +150,8 @@ def refuse_opening(operation: Operation, servers: list[Server]) -> None:
 def _cluster_to_set_up(options: argparse.Namespace, has_servers: bool) -> Cluster:
     if options.host or options.context:
         raise ClientError("`swarm init` takes servers as arguments, and a name with --cluster; not --host or --context")
-    cluster = clusters.load_cluster(
-        options.cluster or os.environ.get("SWARM_CLUSTER") or clusters.read_current_name() or DEFAULT_NAME
-    )
+    name = options.cluster or os.environ.get("SWARM_CLUSTER") or clusters.read_current_name() or DEFAULT_NAME
+    cluster = clusters.load_cluster(name)
     return chosen(options) if cluster.managers and not has_servers else cluster
 
 
@@ -163,9 +162,8 @@ def check_router_address(address: str, no_router: bool, cluster: Cluster) -> Non
     if no_router:
         raise ClientError("--router-address needs routers; leave out --no-router")
     setting = rf"(?m)^ *swarm_router_address: *[\"']?{re.escape(address)}\b"
-    if cluster.inventory.exists() and not (
-        cluster.inventory.is_file() and re.search(setting, cluster.inventory.read_text())
-    ):
+    has_setting = cluster.inventory.is_file() and re.search(setting, cluster.inventory.read_text())
+    if cluster.inventory.exists() and not has_setting:
         raise ClientError(
             f"the cluster {cluster.name} has an inventory. Set `swarm_router_address: {address}` in "
             f"{cluster.inventory}, then run: swarm init --cluster {cluster.name}"

@@ -39,9 +39,8 @@ def chosen(options: argparse.Namespace) -> Cluster:
     if target.cluster:
         return target.cluster
     if uses_key(target.endpoints[0]):
-        raise ClientError(
-            f"this command is for administrators only, and {target.endpoints[0].url} is a login for access keys"
-        )
+        url = target.endpoints[0].url
+        raise ClientError(f"this command is for administrators only, and {url} is a login for access keys")
     if not clusters.list_names():
         raise ClientError(
             "this command needs a cluster's inventory, and this machine remembers no cluster. Add an existing cluster "

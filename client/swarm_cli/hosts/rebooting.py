@@ -71,9 +71,8 @@ def reboot(
 def _find(servers: list[Server], name: str) -> Server:
     found = [server for server in servers if server.name == name] or list(filter(parse(name).means, servers))
     if len(found) != 1:
-        raise ClientError(
-            f"{name} does not match exactly one host of the inventory, which has {', '.join(it.name for it in servers)}"
-        )
+        known = ", ".join(it.name for it in servers)
+        raise ClientError(f"{name} does not match exactly one host of the inventory, which has {known}")
     return found[0]
 
 

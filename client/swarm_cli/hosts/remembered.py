@@ -27,12 +27,8 @@ def use(name: str, output: Output) -> None:
         other = f"SWARM_HOST, DOCKER_HOST or the Docker context selects {target.endpoints[0].url}"
         output.warn([f"{other}, so commands act on that address unless you add --cluster {name}"])
     elif target.cluster.name != name:
-        output.warn(
-            [
-                f"SWARM_CLUSTER selects {target.cluster.name}, "
-                "so commands act on that cluster until you unset the variable"
-            ]
-        )
+        selection = f"SWARM_CLUSTER selects {target.cluster.name}"
+        output.warn([f"{selection}, so commands act on that cluster until you unset the variable"])
 
 
 def add(name: str, file: str, output: Output) -> None:
@@ -62,7 +58,6 @@ def forget(name: str, output: Output) -> None:
     with locked(cluster):
         if clusters.read_current_name() == name:
             clusters.set_current_cluster("")
-        kept = cluster.inventory.parent.replace(
-            tempfile.mkdtemp(prefix=f"forgotten-{name}-", dir=clusters.find_config_folder())
-        )
+        archive = tempfile.mkdtemp(prefix=f"forgotten-{name}-", dir=clusters.find_config_folder())
+        kept = cluster.inventory.parent.replace(archive)
     output.line(f"Forgot the cluster {name}. Its inventory is {(kept / cluster.inventory.name).resolve()}")

@@ -98,10 +98,7 @@ def deploy(session: Session, options: argparse.Namespace, output: Output) -> Non
     """
     session.fails_over = True
     building = Building(lambda: session.manager, output, options.builder, options.no_build, options.platform)
-    with (
-        reported(options, output) as report,
-        contextlib.closing(building),
-    ):
+    with reported(options, output) as report, contextlib.closing(building):
         _deploy(session, options, output, report, building)
 
 

@@ -70,9 +70,8 @@ def down(session: Session, options: argparse.Namespace, output: Output) -> None:
         plan.notes.append(f"The history is deleted: {entries}. No rollback is possible afterwards.")
     if options.forget and state.level >= levels.KEPT_LOGS:
         plan.notes.append("The logs are deleted; a host that is down deletes its logs when it returns.")
-    plan.notes += [
-        f"Volume {it['Name']} stays on {it['Hostname']}." for it in state.volumes if leaving & set(it["Services"])
-    ]
+    staying = [it for it in state.volumes if leaving & set(it["Services"])]
+    plan.notes += [f"Volume {it['Name']} stays on {it['Hostname']}." for it in staying]
     if not named and not options.preview:
         plan.notes += survey.explain_reservations(survey.survey_hosts(stack.client, stack.name))
     if not named and not options.forget and read_maintenance(stack.client, stack.name)["Enabled"]:
@@ -87,10 +86,8 @@ def down(session: Session, options: argparse.Namespace, output: Output) -> None:
             plan.notes.append(EXPIRY_NOTICE)
     output.heading(f"Taking down {', '.join(map(stack.short, named))} of {stack}" if named else f"Taking down {stack}")
     output.diff(format_plan(plan))
-    losses = [
-        *writes.check_writes(state, plan),
-        *stack.anonymous_data([state.services[name] for name in sorted(leaving)]),
-    ]
+    leaving_services = [state.services[name] for name in sorted(leaving)]
+    losses = [*writes.check_writes(state, plan), *stack.anonymous_data(leaving_services)]
     with contextlib.suppress(ApiError):  # a removal needs no check, only its warnings
         plan.findings += [it for it in ask_cluster(stack.client, plan, prefix_service) if not it.stops]
     losses += [it for it in plan.findings if it.kind is LOST_GRANT]

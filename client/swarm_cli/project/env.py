@@ -163,10 +163,8 @@ def _from_file(options: argparse.Namespace, output: Output) -> dict[str, Stored]
     path = os.path.normpath(os.path.join(find_working_folder(), options.file))
     is_pipe = options.file == "-" or os.path.dirname(path) in ("/dev", "/dev/fd", "/proc/self/fd")
     files = [] if is_pipe else [os.path.relpath(path, project_folder(options))]
-    return {
-        name: Stored(value, [os.path.normpath(options.target)] if options.target else files)
-        for name, value in values.items()
-    }
+    env_files = [os.path.normpath(options.target)] if options.target else files
+    return {name: Stored(value, env_files) for name, value in values.items()}
 
 
 def list_names(session: Session, output: Output, is_all: bool, form: str) -> None:

@@ -79,9 +79,8 @@ def _run_on_backup(stack: Stack, service: Service, command: Json, options: argpa
 def _run_attached(stack: Stack, id_: str, terminal: bool, confirm: Callable[[], None]) -> int:
     """Start an exec, and return its exit code. `confirm` raises if the way to its container has broken."""
     stream = open_stream(stack.manager.socket, "POST", f"/exec/{id_}/start", {"Tty": terminal})
-    attach.carry(
-        stream, terminal, partial(stack.client.post, f"/exec/{id_}/resize"), lambda: _exit_code(stack.client, id_) != 0
-    )
+    resize = partial(stack.client.post, f"/exec/{id_}/resize")
+    attach.carry(stream, terminal, resize, lambda: _exit_code(stack.client, id_) != 0)
     confirm()
     code = None
     with contextlib.suppress(ClientError):

@@ -100,11 +100,8 @@ def _listen(address: str, wanted: Mapping) -> socket.socket:
         listener = socket.create_server((address, wanted.local))
     except OSError as error:
         reason = error.strerror.partition(" (while")[0].lower() if error.strerror else error
-        advice = (
-            "check --address"
-            if error.errno == errno.EADDRNOTAVAIL
-            else f"write :{wanted.remote} to use a free local port"
-        )
+        is_bad_address = error.errno == errno.EADDRNOTAVAIL
+        advice = "check --address" if is_bad_address else f"write :{wanted.remote} to use a free local port"
         raise ClientError(f"cannot listen on port {wanted.local} of {address}: {reason}; {advice}") from None
     listener.setblocking(False)
     return listener

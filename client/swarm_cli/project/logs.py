@@ -117,12 +117,9 @@ class _Reader:
         stack, options, by_id, found = self._stack, self._options, {it["ID"]: it for it in services}, {}
         for task in stack.tasks(services):
             is_logged = task.get("Spec", {}).get("LogDriver", {}).get("Name") != "none" or options.services
-            if (
-                task["Status"].get("ContainerStatus", {}).get("ContainerID")
-                and is_logged
-                and options.index in (None, task.get("Slot"))
-                and task["ID"].startswith(options.task or "")
-            ):
+            has_container = task["Status"].get("ContainerStatus", {}).get("ContainerID")
+            is_chosen = options.index in (None, task.get("Slot")) and task["ID"].startswith(options.task or "")
+            if has_container and is_logged and is_chosen:
                 name, query = stack.label(by_id[task["ServiceID"]], task), {"tail": tail, **self._times}
                 found[task["ID"]] = self.logs.get(task["ID"]) or EngineLog(stack.manager.socket, task, name, query)
                 found[task["ID"]].task = task

@@ -74,10 +74,8 @@ def show_status(session: Session, options: argparse.Namespace, output: Output) -
         output.json({"Stack": stack.name, **state})
     else:
         _print_state(stack, state, listed, output)
-    output.warn(
-        f"router {it} may not have applied this maintenance setting"
-        for it in maintenance.list_lagging_routers(listed["Routers"])
-    )
+    lagging = maintenance.list_lagging_routers(listed["Routers"])
+    output.warn(f"router {it} may not have applied this maintenance setting" for it in lagging)
 
 
 def _read_page(options: argparse.Namespace) -> str:

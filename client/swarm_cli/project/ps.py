@@ -80,9 +80,8 @@ def _rows(stack: Stack, service: Service, tasks: list[Task], causes: dict[str, s
                 yield row
     if not own:
         status: TaskStatus = {"State": "no tasks", "Timestamp": service["UpdatedAt"]}
-        yield _row(
-            stack, service, stack.short(service), {"ID": "", "Spec": service["Spec"]["TaskTemplate"], "Status": status}
-        )
+        stand_in: Task = {"ID": "", "Spec": service["Spec"]["TaskTemplate"], "Status": status}
+        yield _row(stack, service, stack.short(service), stand_in)
 
 
 def _row(stack: Stack, service: Service, name: str, task: Task) -> Json:

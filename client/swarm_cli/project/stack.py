@@ -58,11 +58,8 @@ class Stack:
     def listed(self, runs: bool = False) -> list[Service]:
         """The stack's services now, by name. With `runs`, also the jobs of `swarm run`."""
         labels = ["com.docker.stack.namespace", *([RUN_STACK] if runs else [])]
-        found = [
-            it
-            for label in labels
-            for it in list_services(self.client, filters={"label": {f"{label}={self.name}": True}})
-        ]
+        selectors = [f"{label}={self.name}" for label in labels]
+        found = [it for selector in selectors for it in list_services(self.client, filters={"label": {selector: True}})]
         return sorted(found, key=self.short)
 
     def services(self, names: Sequence[str] = (), runs: bool = False) -> list[Service]:
@@ -78,10 +75,8 @@ class Stack:
     def tasks(self, services: Iterable[Service]) -> list[Task]:
         """Their tasks, with the ended ones, oldest first."""
         ids = {it["ID"]: True for it in services}
-        return sorted(
-            list_tasks(self.client, filters={"service": ids}) if ids else [],
-            key=lambda it: datetime.fromisoformat(it["CreatedAt"]),
-        )
+        tasks = list_tasks(self.client, filters={"service": ids}) if ids else []
+        return sorted(tasks, key=lambda it: datetime.fromisoformat(it["CreatedAt"]))
 
     def list_running_tasks(self, service: Service) -> list[Task]:
         """The tasks that have a container and are meant to keep it."""

@@ -72,10 +72,8 @@ def translate_build(service: Node, objects: Objects, digests: dict[str, str]) ->
     text = context.recipe.decode("utf-8-sig", "replace")
     need = find_buildkit_need(text, arguments)
     dockerfile = f"{FILES}/{CONTEXT}/{context.dockerfile}" if context.folder else context.dockerfile
-    location = [
-        f"--file={dockerfile}" if context.dockerfile else f"--file={FILES}/{OWN_DOCKERFILE}",
-        *([f"{FILES}/{CONTEXT}"] if context.folder else ["--", source]),
-    ]
+    file_option = f"--file={dockerfile}" if context.dockerfile else f"--file={FILES}/{OWN_DOCKERFILE}"
+    location = [file_option, f"{FILES}/{CONTEXT}"] if context.folder else [file_option, "--", source]
     # A build that earlier releases got right keeps their hash. The others get a new one, so they are built again.
     was_right = context.folder and context.dockerfile and not need
     hashed = [*arguments, *([f"--file={context.dockerfile}", "-"] if was_right else location)]
@@ -210,9 +208,8 @@ def _translate_secrets(build: Node, objects: Objects, environment: dict[str, str
         entry = objects.find_declaration("secrets", item.get("source", ""), item)
         name = entry.get("environment")
         if not entry["file"] and name not in objects.project.request.variables:
-            raise item.make_error(
-                f"{name} is not set" if name else "a build secret needs a file or an environment variable"
-            )
+            problem = f"{name} is not set" if name else "a build secret needs a file or an environment variable"
+            raise item.make_error(problem)
         if not entry["file"]:
             value = objects.project.request.variables[name]
             if not value:

@@ -66,9 +66,8 @@ class Content:
         source, exact = os.path.realpath(source), (*mount_points, *left_out)
         rules = [*parse_ignore_rules("**/.git"), *(Rule(path, True, re.compile(re.escape(path))) for path in exact)]
         folder, file = (source, "") if os.path.isdir(source) else os.path.split(source)
-        return cls(
-            folder, _read_statuses(folder, [file] if file else walk_folder(folder, rules)), sorted(mount_points), mask
-        )
+        statuses = _read_statuses(folder, [file] if file else walk_folder(folder, rules))
+        return cls(folder, statuses, sorted(mount_points), mask)
 
     @cached_property
     def paths(self) -> list[str]:

@@ -84,9 +84,8 @@ class EnvFiles:
             file, members = self._request.shorten_path(entry.get("path")), self._members.get(self._name_file(entry), [])
             data = self._read_content(entry, members)
             if not members and not (data or b"").strip():
-                blanks[self._name_file(entry)] = entry.locate_message(
-                    f"{file} is {'missing' if data is None else 'empty'}"
-                )
+                defect = "missing" if data is None else "empty"
+                blanks[self._name_file(entry)] = entry.locate_message(f"{file} is {defect}")
             elif data is None and any(self._request.stored[it].files for it in members):
                 self.replaced.setdefault(name, {})[self._name_file(entry)] = entry.locate_message(f"{file} is missing")
             elif data is None:
@@ -131,12 +130,10 @@ class EnvFiles:
         file, stored = self._name_file(entry), self._request.stored.get(name)
         if file == DOT_ENV or stored is None or own.get(name, stored.value) == stored.value:
             return ""
-        verdict = (
-            f"the value in {file} is not used"
-            if name in taken
-            else f"services with this env_file use the value in {file}"
-        )
-        return f"{name} differs in {file} and the cluster; {verdict}."
+        difference = f"{name} differs in {file} and the cluster"
+        if name in taken:
+            return f"{difference}; the value in {file} is not used."
+        return f"{difference}; services with this env_file use the value in {file}."
 
     def choose_value(self, name: str, file: str) -> str:
         """Return the value of a stored variable in an env file.
@@ -153,7 +150,5 @@ class EnvFiles:
 
 def _find_references(data: bytes, file: str) -> dict[str, tuple[str, ...]]:
     """Return the ${NAME}s in each entry. A $NAME without braces may be the rest of a password."""
-    return {
-        name: tuple(re.findall(r"\$\{(\w+)", (template or "").replace("$$", "")))
-        for _line, name, template in parse_entries(data, file)
-    }
+    templates = {name: template or "" for _line, name, template in parse_entries(data, file)}
+    return {name: tuple(re.findall(r"\$\{(\w+)", text.replace("$$", ""))) for name, text in templates.items()}

@@ -81,11 +81,9 @@ def _apply_compose_settings(request: Request) -> Request:
         raise ComposeError("COMPOSE_PROJECT_NAME is empty; name the stack in it, or unset it")
     if not request.name and not re.fullmatch(r"([a-z0-9][a-z0-9_-]*)?", variables.get("COMPOSE_PROJECT_NAME", "")):
         raise ComposeError("COMPOSE_PROJECT_NAME may have only lower-case letters, digits, hyphens and underscores")
-    return replace(
-        request,
-        name=request.name or variables.get("COMPOSE_PROJECT_NAME", ""),
-        profiles=request.profiles or [word.strip() for word in variables.get("COMPOSE_PROFILES", "").split(",")],
-    )
+    name = request.name or variables.get("COMPOSE_PROJECT_NAME", "")
+    profiles = request.profiles or [word.strip() for word in variables.get("COMPOSE_PROFILES", "").split(",")]
+    return replace(request, name=name, profiles=profiles)
 
 
 def find_working_folder() -> str:

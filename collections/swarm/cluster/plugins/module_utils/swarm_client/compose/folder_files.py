@@ -67,11 +67,9 @@ def select_files(folder: str, project: str, left_out: Collection[str], sent: Col
         prefix, known = waiting.pop()
         for entry in os.scandir(os.path.join(folder, prefix)):
             path, is_folder = prefix + entry.name, entry.is_dir(follow_symlinks=False)
-            if (
-                entry.name in _NEVER_SENT
-                or path in left_out
-                or not (is_folder or entry.is_symlink() or entry.is_file())
-            ):
+            if entry.name in _NEVER_SENT or path in left_out:
+                continue
+            if not (is_folder or entry.is_symlink() or entry.is_file()):
                 continue
             rules = None if path in sent else known
             has_sent_path = any(it.startswith(f"{path}/") for it in sent)
@@ -141,9 +139,8 @@ def _has_rules(folder: str, project: str) -> bool:
 
 def _run_git(folder: str, *arguments: str) -> str:
     # In a hook, git's variables would name the repository relative to another folder.
-    variables = {
-        key: text for key, text in os.environ.items() if key not in ("GIT_DIR", "GIT_INDEX_FILE", "GIT_WORK_TREE")
-    }
+    redirections = ("GIT_DIR", "GIT_INDEX_FILE", "GIT_WORK_TREE")
+    variables = {key: text for key, text in os.environ.items() if key not in redirections}
     try:
         done = subprocess.run(["git", "-C", folder, *arguments], capture_output=True, env=variables, check=False)
     except OSError as error:

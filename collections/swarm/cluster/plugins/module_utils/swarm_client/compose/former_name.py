@@ -28,15 +28,12 @@ def find_former_values(project: Project) -> list[FormerValue]:
     except ComposeError:  # no release has deployed these files
         return []
     present = {(keys, node.value) for keys, node in _list_texts(project.document, ())}
-    return [
-        FormerValue(
-            place=replace(node, key=".".join(keys)).locate_message(""),
-            name=name,
-            spellings=_list_spellings(keys, node, project),
-        )
-        for keys, node in _list_texts(former.document, ())
-        if (keys, node.value) not in present and keys != ("name",)
-    ]
+    values = []
+    for keys, node in _list_texts(former.document, ()):
+        if (keys, node.value) not in present and keys != ("name",):
+            place = replace(node, key=".".join(keys)).locate_message("")
+            values.append(FormerValue(place=place, name=name, spellings=_list_spellings(keys, node, project)))
+    return values
 
 
 def _list_texts(node: Node, keys: Keys) -> Iterator[tuple[Keys, Node]]:

@@ -54,11 +54,9 @@ class LocalPaths:
         if folder and folder.kind == MERGED:
             advice = f"for a volume that gets none of its files, label the service `{folder.format_label(DATA)}`"
         try:
-            return (
-                self._translate_folder(folder, item, service)
-                if folder and folder.uses
-                else self._translate_file(item, service)
-            )
+            if folder and folder.uses:
+                return self._translate_folder(folder, item, service)
+            return self._translate_file(item, service)
         except OSError as error:
             remedy = f"; {advice}" if folder and folder.kind == MERGED else ""
             raise item.make_error(f"cannot read {error.filename}: {error.strerror}{remedy}") from None
@@ -67,9 +65,8 @@ class LocalPaths:
         except CannotTravel as error:
             raise item.make_error(str(error)) from None
         except GitFailed as error:
-            raise item.make_error(
-                f"cannot determine which files of {item['source'].text} git ignores: {error}"
-            ) from None
+            source = item["source"].text
+            raise item.make_error(f"cannot determine which files of {source} git ignores: {error}") from None
 
     def describe_folders(self) -> list[ProjectFolder]:
         """Describe for the plan the root folders that services use, and the content that is sent in images."""
@@ -122,16 +119,13 @@ class LocalPaths:
             return [], []
         target = posixpath.normpath(item.get("target"))
         inner = {os.path.relpath(it.source, folder.source): it for it in self.folders.list_inner_roots(folder)}
-        taken = [it.get("target", "") for it in service["volumes"]] + [
-            it.value.partition(":")[0] for it in service["tmpfs"]
-        ]
+        taken = [it.get("target", "") for it in service["volumes"]]
+        taken += [it.value.partition(":")[0] for it in service["tmpfs"]]
         below = [it for it in map(posixpath.normpath, taken) if it != target and is_inside(it, target)]
         # A bind mount shows the volumes inside it too, unless another mount covers them.
-        nested = [
-            self._make_volume_mount(root, f"{target}/{path}", item, service)
-            for path, root in sorted(inner.items())
-            if not any(is_inside(f"{target}/{path}", it) for it in below)
-        ]
+        roots = {f"{target}/{path}": root for path, root in sorted(inner.items())}
+        uncovered = [path for path in roots if not any(is_inside(path, it) for it in below)]
+        nested = [self._make_volume_mount(roots[path], path, item, service) for path in uncovered]
         if folder.kind != DATA and (absent := find_sparse_omission(folder.source)):
             text = f"the sparse checkout lacks {format_folder(os.path.relpath(absent, self._request.folder))}"
             self._add_gap(item, service, target, folder.path, text, is_odd=True)
@@ -221,9 +215,8 @@ class LocalPaths:
     def _make_image_mount(self, item: Node, path: str, mount_points: list[str]) -> Json:
         source = resolve_mount_source(item, self._objects.project)
         if path not in self.images:
-            content = Content.from_source(
-                source, mount_points, self._find_secret_files(source, item), find_mask(self._request.folder)
-            )
+            secret_files = self._find_secret_files(source, item)
+            content = Content.from_source(source, mount_points, secret_files, find_mask(self._request.folder))
             self.images[path] = content.compute_digest(path), content
         mount = {"type": CONTENT, "source": self.images[path][0], "target": item.get("target"), "labels": {PATH: path}}
         return {**mount, "readonly": True} if item["read_only"] else mount
@@ -245,9 +238,8 @@ class LocalPaths:
         )
 
     def _add_config(self, item: Node, path: str, target: str) -> Json:
-        config = self._objects.add_file(
-            item["source"], path, self._objects.project.read_sent_file(item.replace_value(path))
-        )
+        content = self._objects.project.read_sent_file(item.replace_value(path))
+        config = self._objects.add_file(item["source"], path, content)
         mode = "0555" if path not in self._objects.project.stand_ins and os.stat(path).st_mode & 0o100 else "0444"
         privacy = describe_privacy(path, self._objects.project, resolve_mount_source(item, self._objects.project))
         return {**config, "target": target, "uid": "0", "gid": "0", "mode": mode, **privacy}

@@ -32,13 +32,12 @@ def translate_mounts(service: Node, objects: Objects, local: LocalPaths) -> tupl
         with objects.findings.collect_errors():
             if not item["target"]:
                 raise item.make_error("the entry needs a target")
-            own, files = (
-                local.translate(item, service)
-                if is_local(item, objects.project)
-                else ([_translate_mount(item, objects)], [])
-            )
-            mounts += own
-            configs += files
+            if is_local(item, objects.project):
+                own, files = local.translate(item, service)
+                mounts += own
+                configs += files
+            else:
+                mounts.append(_translate_mount(item, objects))
     for item in service["tmpfs"]:
         try:
             mounts.append(_parse_tmpfs(item.value))

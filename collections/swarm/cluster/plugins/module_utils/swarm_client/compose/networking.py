@@ -32,9 +32,8 @@ def translate_networks(name: str, service: Node, objects: Objects) -> list[Json]
     for key, entry in service["networks"].items() or [("default", service["networks"])]:
         aliases = [*entry.get("aliases", []), name]
         aliases += [alias for alias in dict.fromkeys(others) if alias not in aliases]
-        found.append(
-            {"name": objects.add_network(key, entry), "aliases": aliases, "driver_opts": entry.get("driver_opts")}
-        )
+        network = objects.add_network(key, entry)
+        found.append({"name": network, "aliases": aliases, "driver_opts": entry.get("driver_opts")})
     return sorted(found, key=lambda entry: entry["name"])
 
 
@@ -52,10 +51,8 @@ def make_route_port_label(service: Node, labels: dict[str, str], objects: Object
     if len(ports) == 1 and min(ports).isdecimal() and not objects.stack_file:
         return {ROUTED_PORT: min(ports)}
     if ports:
-        objects.findings.warn(
-            service["expose"],
-            f"the routers ignore expose here and use the port that the image exposes; set {ROUTED_PORT}",
-        )
+        warning = f"the routers ignore expose here and use the port that the image exposes; set {ROUTED_PORT}"
+        objects.findings.warn(service["expose"], warning)
     return {}
 
 

@@ -49,18 +49,13 @@ def warn_about_sockets(services: Node, findings: Findings) -> None:
     from .proxies import advice
 
     sites = advice.find_sites(services)
-    remedy = (
-        advice.format_advice(sites)
-        if sites
-        else "To cover all hosts, make the service global or use the program's Swarm mode"
-    )
+    general_remedy = "To cover all hosts, make the service global or use the program's Swarm mode"
+    remedy = advice.format_advice(sites) if sites else general_remedy
     for service in on_the_socket:
         is_placed = service["deploy"]["mode"].value == "global" or service["deploy"]["placement"]["constraints"]
         for item in _list_socket_mounts(service) if sites or not is_placed else ():
-            findings.warn(
-                item,
-                f"the mounted Docker socket lists only the containers of one host, not of the whole cluster. {remedy}",
-            )
+            fact = "the mounted Docker socket lists only the containers of one host, not of the whole cluster"
+            findings.warn(item, f"{fact}. {remedy}")
     for site in sites:
         advice.warn_about_gaps(site, services[site.name], findings)
 

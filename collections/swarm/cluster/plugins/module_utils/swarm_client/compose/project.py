@@ -99,11 +99,8 @@ def _load_unmasked_project(request: Request, findings: Findings, name_variable: 
     stand_ins = write_stand_ins(document, request, files)
     env_files = [path for path in dict.fromkeys(request.opened) if path not in loader.paths]
     compose_files, replaced = list(dict.fromkeys(loader.paths)), None if given == name else given
-    notes = [
-        *stored.describe_differences(request),
-        *dict.fromkeys(files.notes),
-        *stored.describe_unused_variables(request, files.handed),
-    ]
+    notes = [*stored.describe_differences(request), *dict.fromkeys(files.notes)]
+    notes += stored.describe_unused_variables(request, files.handed)
     project = Project(
         name, document, inactive, request, findings, compose_files, env_files, blanks, replaced, notes, files.replaced
     )

@@ -114,9 +114,8 @@ class Checker:
         if isinstance(node.value, dict):
             # Top-level extensions only hold anchors, which are substituted where they are used.
             parts = [(name, part) for name, part in node.items() if key or not name.startswith("x-")]
-            return node.replace_value(
-                {name: self._substitute_variables(part, node.join_key(name)) for name, part in parts}
-            )
+            substituted = {name: self._substitute_variables(part, node.join_key(name)) for name, part in parts}
+            return node.replace_value(substituted)
         if isinstance(node.value, list):
             return node.replace_value([self._substitute_variables(part, key) for part in node])
         if not isinstance(node.value, str) or "$" not in node.value:
@@ -226,9 +225,9 @@ def _expand_item(item: Node, shape: Items) -> list[Node]:
 
 
 def _describe_kind(node: Node) -> str:
-    return (
-        "a mapping" if isinstance(node.value, dict) else "a list" if isinstance(node.value, list) else "a single value"
-    )
+    if isinstance(node.value, dict):
+        return "a mapping"
+    return "a list" if isinstance(node.value, list) else "a single value"
 
 
 def list_keys(node: Node, shape: Shape) -> Iterator[tuple[Node, Key]]:

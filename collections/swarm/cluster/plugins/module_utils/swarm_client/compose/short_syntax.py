@@ -70,9 +70,8 @@ def expand_names(node: Node) -> dict[str, Node]:
 
 def expand_dependencies(node: Node) -> dict[str, Node]:
     """Expand a list of services."""
-    return {
-        read_text(item): item.wrap({"condition": "service_started", "required": True}) for item in _list_items(node)
-    }
+    defaults = {"condition": "service_started", "required": True}
+    return {read_text(item): item.wrap(defaults) for item in _list_items(node)}
 
 
 def expand_hosts(node: Node) -> dict[str, list[Node]]:

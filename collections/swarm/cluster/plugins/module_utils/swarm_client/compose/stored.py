@@ -99,11 +99,9 @@ def describe_differences(request: Request) -> list[str]:
         f"{', '.join(listed)}: the value from {winner} overrides a different value in {loser}."
         for (winner, loser), listed in names.items()
     ]
-    return notes + (
-        [f"{', '.join(only_here)}: only in {DOT_ENV}, not in the cluster, so this machine's value is used."]
-        if only_here
-        else []
-    )
+    if only_here:
+        notes.append(f"{', '.join(only_here)}: only in {DOT_ENV}, not in the cluster, so this machine's value is used.")
+    return notes
 
 
 def describe_emptied_values(request: Request) -> dict[str, str]:

@@ -68,17 +68,15 @@ def _translate_unmasked_project(project: Project, recall: Recall) -> Translation
     _report_unsupported_keys(project)
     check_published_once(services, objects)
     needs = find_dependencies(project)
-    jobs = find_jobs(needs) | {
-        name for name, node in services.items() if node["deploy"].get("mode", "").endswith("-job")
-    }
+    declared_jobs = {name for name, node in services.items() if node["deploy"].get("mode", "").endswith("-job")}
+    jobs = find_jobs(needs) | declared_jobs
     after = {name: resolve_conditions(awaited, jobs) for name, awaited in needs.items()}
     built, local, found = _translate_builds(services, objects), LocalPaths(objects, recall), {}
     for name, service in services.items():
         with findings.collect_errors():
             _check_name(name, service, project)
-            params = translate_service(
-                name, service, choose_image_name(name, service, project), name in jobs, objects, local
-            )
+            image = choose_image_name(name, service, project)
+            params = translate_service(name, service, image, name in jobs, objects, local)
             params["labels"].update(make_dependency_label(after[name]))
             warn_about_replaced_labels(service, params, objects)
             found[to_cluster_name(name)] = params
@@ -88,11 +86,8 @@ def _translate_unmasked_project(project: Project, recall: Recall) -> Translation
                 objects.add_blob(kind, key, entry)
     findings.stop_if_refused()
     desired: dict[str, Any] = {"services": found, "networks": dict(sorted(objects.networks.items())), **objects.blobs}
-    desired.update(
-        steps=_make_steps(project, found, after, built),
-        places=objects.places,
-        variables=_collect_variable_facts(project),
-    )
+    steps = _make_steps(project, found, after, built)
+    desired.update(steps=steps, places=objects.places, variables=_collect_variable_facts(project))
     if not objects.stack_file:
         warn_about_sockets(services, findings)
         desired.update(
@@ -148,10 +143,8 @@ _DEFAULTS = (("cgroup", "private"),)
 
 def _check_name(name: str, service: Node, project: Project) -> None:
     full = f"{project.name}_{to_cluster_name(name)}"
-    if (
-        sum(to_cluster_name(other) == to_cluster_name(name) for other, _node in project.document["services"].items())
-        > 1
-    ):
+    cluster_names = [to_cluster_name(other) for other, _node in project.document["services"].items()]
+    if cluster_names.count(to_cluster_name(name)) > 1:
         project.findings.refuse(service, f"another service also gets the name {full}; rename one of them")
     if len(full) > _LONGEST_NAME or not _SERVICE_NAME.fullmatch(full):
         first_choice = "give the preview a shorter name, or " if project.preview and len(full) > _LONGEST_NAME else ""
@@ -176,10 +169,8 @@ def _translate_builds(services: Node, objects: Objects) -> dict[str, Build]:
         if service["build"].value is None:
             continue
         with objects.findings.collect_errors():
-            build, (image, *tags) = (
-                translate_build(service, objects, hashed),
-                _list_image_names(name, service, objects.project),
-            )
+            build = translate_build(service, objects, hashed)
+            image, *tags = _list_image_names(name, service, objects.project)
             if builds.setdefault(image, build).digest != build.digest:
                 raise service["image"].make_error(
                     f"another service builds {image} differently; give them different names"
@@ -195,9 +186,8 @@ def _make_recipes(built: dict[str, Build], local: LocalPaths, project: Project) 
             names = _list_image_names(name, service, project)
             build = built[names[0]]
             bases = [built[base].digest for base in build.needs]
-            entry = found.setdefault(
-                build.digest, Recipe(arguments=build.arguments, tags=[], always=False, bases=bases, folder="")
-            )
+            blank = Recipe(arguments=build.arguments, tags=[], always=False, bases=bases, folder="")
+            entry = found.setdefault(build.digest, blank)
             entry["tags"] = list(dict.fromkeys([*entry["tags"], *names]))
             entry["placeholders"] = dict(build.placeholders)
             entry["buildkit_need"] = build.buildkit_need

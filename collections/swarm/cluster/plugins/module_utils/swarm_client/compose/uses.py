@@ -66,9 +66,8 @@ class Uses:
     def _add_use(self, name: str, source: str, service: str, part: str, value: str = "") -> None:
         self.sources[name] = source
         file = os.path.relpath(source, self._request.folder) if os.path.isabs(source) else ""
-        if source == inputs.NOWHERE and all(
-            name not in it for key, it in self._request.layers.items() if key != DOT_ENV
-        ):
+        other_layers = [layer for key, layer in self._request.layers.items() if key != DOT_ENV]
+        if source == inputs.NOWHERE and all(name not in layer for layer in other_layers):
             file = DOT_ENV
         self.all.append(Use(name=name, service=service, part=part, value=value, file=file))
 

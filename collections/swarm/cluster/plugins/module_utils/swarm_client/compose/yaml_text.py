@@ -66,9 +66,8 @@ def parse_yaml(data: bytes, file: str, repeated: Callable[[Node, str], None]) ->
     except yaml.MarkedYAMLError as error:
         line = error.problem_mark.line + 1 if error.problem_mark else 1
         start = f" ({error.context} from line {error.context_mark.line + 1})" if error.context_mark else ""
-        raise ComposeError(
-            f"{file}:{line}: invalid YAML: {error.problem}{start}{_explain_whitespace(text, line)}"
-        ) from None
+        hint = _explain_whitespace(text, line)
+        raise ComposeError(f"{file}:{line}: invalid YAML: {error.problem}{start}{hint}") from None
     except yaml.YAMLError as error:
         raise ComposeError(f"{file}: invalid YAML: {' '.join(str(error).split())}") from None
 
@@ -128,9 +127,8 @@ class _Builder:
             typed = (not event.style and tag not in ("!", f"{_STANDARD}str")) or tag.endswith((":int", ":bool"))
             return replace(here, value=parse_scalar(event.value) if typed else event.value, text=event.value)
         if isinstance(event, yaml.SequenceStartEvent):
-            return here.replace_value(
-                [self._build_node(item, here.key, depth + 1) for item in self._read_collection_events()]
-            )
+            items = [self._build_node(item, here.key, depth + 1) for item in self._read_collection_events()]
+            return here.replace_value(items)
         return here.replace_value(self._build_mapping(here, depth))
 
     def _read_collection_events(self) -> Iterator[Any]:

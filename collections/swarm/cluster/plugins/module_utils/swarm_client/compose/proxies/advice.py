@@ -49,10 +49,8 @@ def warn_about_gaps(site: Site, service: Node, findings: Findings) -> None:
     left_out = [f"they leave out {_format_list(site.left_out)}"] if site.left_out else []
     if site.obstacles:
         cause = f"the command cannot translate {_format_list([*site.obstacles, *site.left_out])}"
-        findings.warn(
-            service,
-            f"no router labels are suggested, because they could remove an access restriction of the site: {cause}",
-        )
+        fact = "no router labels are suggested, because they could remove an access restriction of the site"
+        findings.warn(service, f"{fact}: {cause}")
     elif gaps := [*left_out, *site.notes, *_describe_narrower_guards(site)]:
         findings.warn(service, f"about the suggested labels: {'; '.join(dict.fromkeys(gaps))}")
 

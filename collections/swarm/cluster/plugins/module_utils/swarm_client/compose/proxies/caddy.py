@@ -69,9 +69,8 @@ def _read_block(hosts: list[str], directives: list[tuple[str, Directives]], site
         elif name in ("basicauth", "basic_auth") and parts[""] in ("", "*", "/*", "bcrypt"):
             site.add_basic_auth(guards, hosts[0].removeprefix("*."))
         elif name == "forward_auth" and parts.keys() <= {"", "uri", "copy_headers"} and "uri" in parts:
-            site.add_forward_auth(
-                guards, parts[""] + parts["uri"], split_words(parts.get("copy_headers", "")), services
-            )
+            copied_headers = split_words(parts.get("copy_headers", ""))
+            site.add_forward_auth(guards, parts[""] + parts["uri"], copied_headers, services)
         elif name == "encode":
             if len(parts) == 1 and set(split_words(parts[""])) <= {"gzip", "zstd", "br"}:
                 guards.labels["compress"] = "true"

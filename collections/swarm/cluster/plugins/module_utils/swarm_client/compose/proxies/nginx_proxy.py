@@ -35,10 +35,8 @@ def read_site(service: Node, site: Site, services: Node, proxy: Proxy) -> None:
         return
     site.lends_guards = True  # the containers of one name share its settings
     other_names = {host for _name, other in services.items() for host in _list_hosts(other)} - set(hosts)
-    site.obstacles += [
-        *proxy.list_doubts(service),
-        *_find_guard_files(proxy, {it for it in other_names if "*" not in it}),
-    ]
+    exact_names = {it for it in other_names if "*" not in it}
+    site.obstacles += [*proxy.list_doubts(service), *_find_guard_files(proxy, exact_names)]
     try:
         if odd := [f"the variable {name}" for name in _UNKNOWN_VARIABLES if variables.get(name)]:
             raise Obstacle(odd[0])

@@ -29,11 +29,8 @@ class Proxy:
         found = [service for _name, service in services.items() if named.fullmatch(service.get("image", ""))]
         self.exists = len(found) == 1
         self.service = found[0] if self.exists else services.replace_value({})
-        self.doubts = (
-            list(self._find_doubts())
-            if self.exists
-            else [f"a project without exactly one service with the image {image}"]
-        )
+        no_proxy = f"a project without exactly one service with the image {image}"
+        self.doubts = list(self._find_doubts()) if self.exists else [no_proxy]
 
     @property
     def public_ports(self) -> set[str]:

@@ -80,9 +80,8 @@ class Traefik:
         if name in self._disputed:
             raise Obstacle("another service defines it too")
         if not self._settings.is_public(router):
-            raise Obstacle(
-                f"the entry point {', '.join(self._settings.find_entry_points(router))}, which may be private"
-            )
+            entry_points = ", ".join(self._settings.find_entry_points(router))
+            raise Obstacle(f"the entry point {entry_points}, which may be private")
         rule, priority = router.get("rule", ""), router.get("priority", "")
         routes, target = list(parse_routes(rule)), _make_target_labels(router, targets)
         for route in routes:

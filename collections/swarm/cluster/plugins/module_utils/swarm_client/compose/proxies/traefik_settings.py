@@ -91,9 +91,8 @@ def _merge_settings(proxy: Proxy) -> Options:
     names = {found[1]: name for name in environment if (found := _VARIABLE.fullmatch(name))}
     variables = {key.lower().replace("_", "."): str(environment[name]) for key, name in names.items()}
     flags = _parse_flags(proxy.service.get("command", []))
-    used, *ignored = [
-        it for it in (_read_settings_file(proxy, (variables | flags).get("configfile")), flags, variables) if it
-    ] or [{}]
+    from_file = _read_settings_file(proxy, (variables | flags).get("configfile"))
+    used, *ignored = [it for it in (from_file, flags, variables) if it] or [{}]
     values = {key: value for it in ignored for key, value in it.items() if not key.endswith(".address")} | used
     has_entry_points = any(key.startswith("entrypoints.") for key in used)
     return values if has_entry_points else values | {"entrypoints.http.address": ":80"}

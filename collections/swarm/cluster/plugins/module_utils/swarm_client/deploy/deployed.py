@@ -32,9 +32,8 @@ def read_deployed(access: Access, stack: str) -> State:
         blobs={kind: {it["Spec"]["Name"]: it for it in list_blobs(access, kind)} for kind in KINDS},
         history=history.read_history(access.client, stack, state.level),
     )
-    return add_departed_services(
-        access, replace(state, written=folder_reading.read_written_files(access.client, state, {}))
-    )
+    written = folder_reading.read_written_files(access.client, state, {})
+    return add_departed_services(access, replace(state, written=written))
 
 
 def parse_dependencies(spec: ServiceSpec) -> dict[str, str]:
@@ -114,9 +113,8 @@ def plan_down(state: State, named: list[Service]) -> Plan:
     """Plan the removal of these services and their runs, dependents first. Without any, remove the whole stack."""
     chosen = {it["Spec"]["Name"]: it for it in named} or state.services
     runs = [it for it in state.all_services if labels_of(it).get(RUN_STACK) == state.stack]
-    order = list(
-        order_dependencies({state.to_short_name(name): it["Spec"] for name, it in chosen.items()}, collect_specs(state))
-    )
+    specs = {state.to_short_name(name): it["Spec"] for name, it in chosen.items()}
+    order = list(order_dependencies(specs, collect_specs(state)))
     leaving = [
         it for it in runs if not named or (labels_of(it).get(RUN_OF) in chosen and it["Spec"]["Name"] not in chosen)
     ]

@@ -84,9 +84,8 @@ def read_grace_seconds(template: TaskSpec, default: float = 0.0) -> float:
 def runs_once(service: Service) -> bool:
     """Return whether exit code 0 means that its work is done, and not that a server has stopped."""
     is_final = restart_policy_of(service["Spec"]).get("Condition") == "none"
-    return mode_of(service["Spec"]).endswith("-job") or (
-        is_final and not is_server(service) and not _has_health_check(service)
-    )
+    is_job = mode_of(service["Spec"]).endswith("-job")
+    return is_job or (is_final and not is_server(service) and not _has_health_check(service))
 
 
 def may_set_up_data(service: Service) -> bool:
@@ -137,9 +136,8 @@ def list_ended_slots(service: Service, tasks: list[Task]) -> list[str]:
     """Return the last state in each slot of a finite service whose tasks have all ended."""
     slots: dict[object, list[str]] = {}
     is_global = mode_of(service["Spec"]).startswith("global")
-    for task in sorted(
-        list_current_run(service, tasks), key=lambda task: (task.get("CreatedAt"), task["Version"]["Index"])
-    ):
+    current_run = list_current_run(service, tasks)
+    for task in sorted(current_run, key=lambda task: (task.get("CreatedAt"), task["Version"]["Index"])):
         if task["DesiredState"] != "remove":
             state = task["Status"]["State"]  # on a lost host, it stays "running"
             state = "shutdown" if task["DesiredState"] == "shutdown" and state not in ENDED else state

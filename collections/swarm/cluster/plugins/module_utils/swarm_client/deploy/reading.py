@@ -34,13 +34,7 @@ from .data.project_folders import parse_folder_path
 from .data.storage import User
 from .desired import LOCAL, Desired, Options
 from .image import lost, platforms
-from .image.images import (
-    BuiltImages,
-    choose_reference,
-    collect_images,
-    list_declared_folders,
-    query_each,
-)
+from .image.images import BuiltImages, choose_reference, collect_images, list_declared_folders, query_each
 from .plan.services import read_wanted
 from .state import Image, State, expand_slots, list_mounts, make_stack_filter, name_repository
 
@@ -230,9 +224,8 @@ def _resolve_image(services: Services, desired: Desired, short: str, state: Stat
     if step["build"]:
         built = state.built.get(step["build"]) or {}
         own = f"{name_repository(desired.name)}:{step['build']}"
-        reference = (
-            choose_reference(own, own if desired.preview else declared, built["Id"], old, options) if built else ""
-        )
+        wanted_name = own if desired.preview else declared
+        reference = choose_reference(own, wanted_name, built["Id"], old, options) if built else ""
         services.note_build(reference)
         return Image(reference, platforms.find_build_platforms(step["build"], desired, state))
     is_same = old == declared if "@" in declared else image_name(old) == image_name(declared)

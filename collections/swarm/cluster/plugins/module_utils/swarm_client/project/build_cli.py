@@ -89,8 +89,6 @@ def export_docker_config() -> str:
         with contextlib.suppress(registry_logins.LoginError):  # a build that needs this login says so
             if login := registry_logins.read_docker_login(registry_logins.normalize_registry(server)):
                 pair = f"{login.username}:{login.password or ''}" if login.username else ""
-                auths[server] = {
-                    "auth": base64.b64encode(pair.encode()).decode(),
-                    "identitytoken": login.identity_token,
-                }
+                auth = base64.b64encode(pair.encode()).decode()
+                auths[server] = {"auth": auth, "identitytoken": login.identity_token}
     return json.dumps({"auths": auths, "proxies": config.get("proxies")})

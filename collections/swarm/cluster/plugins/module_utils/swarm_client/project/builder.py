@@ -180,9 +180,8 @@ class LocalBuilder:
 
         from .builder_archive import SavedImage
 
-        diff_ids = (
-            json.loads(self._engine.run_docker("image", "inspect", "--format={{json .RootFS.Layers}}", image)) or []
-        )
+        layers_json = self._engine.run_docker("image", "inspect", "--format={{json .RootFS.Layers}}", image)
+        diff_ids = json.loads(layers_json) or []
         omitted = present(diff_ids)
 
         def write_layers(limit: int | None) -> None:

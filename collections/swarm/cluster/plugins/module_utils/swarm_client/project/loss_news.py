@@ -59,9 +59,8 @@ def describe_news(before: LossReport, after: LossReport, may_explain: bool) -> s
     lacks_copy = after.get("NoOffsiteCopy") and _list_volumes(after) - _list_volumes(before)
     if costs:
         first, *others = costs
-        more = (
-            f"; {format_count(len(others), 'other host has', 'other hosts have')} such findings too" if others else ""
-        )
+        other_hosts = format_count(len(others), "other host has", "other hosts have")
+        more = f"; {other_hosts} such findings too" if others else ""
         sentences.append(f"Losing {first} would cost {join_names(list(dict.fromkeys(costs[first])))}{more}.")
         if may_explain and not (lacks_copy and len(after["Hosts"]) == 1):  # there, one host is all hosts
             sentences.append("See `swarm explain --lose`.")

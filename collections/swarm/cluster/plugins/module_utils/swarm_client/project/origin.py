@@ -132,9 +132,8 @@ def read_checkout(folder: str) -> Origin:
     parents, time = _read_head(folder)
     ancestors += [parent for parent in parents if parent not in ancestors]
     remotes, roots = _read_repository(folder, MOST_CLONES)
-    shallow, _newline, prefix = _read_git_output(
-        folder, "rev-parse", "--is-shallow-repository", "--show-prefix"
-    ).partition("\n")
+    answer = _read_git_output(folder, "rev-parse", "--is-shallow-repository", "--show-prefix")
+    shallow, _newline, prefix = answer.partition("\n")
     path = prefix.rstrip("/")
     source = Source(next(iter(remotes), ""), tuple(roots), path.encode(errors="replace").decode())
     origin = Origin(source=source, remotes=remotes, ancestors=ancestors, is_full=shallow == "false")
@@ -168,14 +167,12 @@ def _measure_past(folder: str, origin: Origin) -> Origin:
     if origin.is_full:
         if len(ancestors) < MOST_ANCESTORS:
             return replace(origin, complete_since=0)
-        oldest = _read_git_output(
-            folder, "rev-list", "--timestamp", "--max-count=1", ancestors[MOST_ANCESTORS - 1], "--"
-        )
+        last_commit = ancestors[MOST_ANCESTORS - 1]
+        oldest = _read_git_output(folder, "rev-list", "--timestamp", "--max-count=1", last_commit, "--")
         return replace(origin, complete_since=int(oldest.split()[0])) if oldest else origin
     parents = {ancestors[0]: _read_head(folder)[0]}
-    for line in _read_git_output(
-        folder, "rev-list", "--parents", f"--max-count={MOST_RECORDED}", "HEAD", "--"
-    ).splitlines():
+    listing = _read_git_output(folder, "rev-list", "--parents", f"--max-count={MOST_RECORDED}", "HEAD", "--")
+    for line in listing.splitlines():
         commit, *known = (word[:_DIGITS] for word in line.split())
         if known:
             parents[commit] = known
@@ -264,9 +261,8 @@ class _WorkTree:
                 hashes[path] = blob
         paths = list(hashes)
         batches = (paths[start : start + _BATCH] for start in range(0, len(paths), _BATCH))
-        present = [
-            blob for batch in batches for blob in _read_git_output(self._top, "hash-object", "--", *batch).split()
-        ]
+        outputs = (_read_git_output(self._top, "hash-object", "--", *batch) for batch in batches)
+        present = [blob for output in outputs for blob in output.split()]
         return [path for path, blob in zip_longest(paths, present) if blob != hashes[path]]
 
     def list_converted(self) -> set[str]:

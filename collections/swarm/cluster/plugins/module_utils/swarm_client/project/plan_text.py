@@ -104,10 +104,8 @@ def _format_change(change: Change) -> Iterator[str]:
             for key, value in change.after.items():
                 old = change.before.get(key)
                 if key == "mounts":
-                    old, value = (
-                        _describe_mounts(old, spec_of(change.current)),
-                        _describe_mounts(value, change.spec),
-                    )
+                    old = _describe_mounts(old, spec_of(change.current))
+                    value = _describe_mounts(value, change.spec)
                 elif key == "registry_auth":
                     value = _describe_login(change.spec)
                 yield from _diff_option(key, old, value)
@@ -198,19 +196,17 @@ def _diff_option(key: str, old: Any, new: Any) -> Iterator[str]:
         yield from (f"-     {key}: {_format_value(item)}" for item in old or [] if item not in new)
         yield from (f"+     {key}: {_format_value(item)}" for item in new if item not in (old or []))
         return
-    yield from (
-        f"{sign}     {key}: {_format_value(side)}" for sign, side in (("-", old), ("+", new)) if side not in (None, "")
-    )
+    for sign, side in (("-", old), ("+", new)):
+        if side not in (None, ""):
+            yield f"{sign}     {key}: {_format_value(side)}"
 
 
 def _format_value(value: Any) -> str:
     if isinstance(value, list):
         return ", ".join(map(_format_value, value))
-    return (
-        re.sub(r"(@sha256:[0-9a-f]{12})[0-9a-f]+", r"\1", value)
-        if isinstance(value, str)
-        else json.dumps(value, ensure_ascii=False)
-    )
+    if isinstance(value, str):
+        return re.sub(r"(@sha256:[0-9a-f]{12})[0-9a-f]+", r"\1", value)
+    return json.dumps(value, ensure_ascii=False)
 
 
 def format_addresses(addresses: list[Json], urls: list[Json], stack: str) -> list[str]:

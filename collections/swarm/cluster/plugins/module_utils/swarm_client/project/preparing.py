@@ -110,7 +110,5 @@ def _check_linked_name(client: Client, project: Project) -> None:
 
 
 def _has_stack(client: Client, stack: str) -> bool:
-    return bool(
-        list_services(client, filters=make_stack_filter(stack))
-        or read_history(client, stack, read_feature_level(client))
-    )
+    services = list_services(client, filters=make_stack_filter(stack))
+    return bool(services or read_history(client, stack, read_feature_level(client)))

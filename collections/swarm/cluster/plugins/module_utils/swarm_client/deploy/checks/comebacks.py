@@ -32,9 +32,8 @@ def check_comebacks(
 ) -> Iterator[Finding]:
     """Yield what comes back. `listed` has the times of the stored variables, and `restored` is the entry
     of the history that the plan restores."""
-    rotated = {
-        name: variables[name].value for name in sorted(_find_rotated_variables(listed, restored) & variables.keys())
-    }
+    rotated_names = _find_rotated_variables(listed, restored) & variables.keys()
+    rotated = {name: variables[name].value for name in sorted(rotated_names)}
     for opening in (*guards.check_guards(plan), *public_ports.check_reopened_databases(plan)):
         yield replace(opening, remedy="To keep the access restriction, revert the commit's other changes and deploy.")
     for short, change in plan.services.items():

@@ -140,9 +140,8 @@ def _compare_profiles(desired: Desired, origin: Origin, state: State, plan: Plan
             remedy = "Name the profile in COMPOSE_PROFILES or with --profile (profiles in Ansible)."
             yield Finding(MISSING, short, fact, remedy, None if plan.services else Severity.WARNING)
         elif plan.services:
-            yield Finding(
-                MISSING, short, f"Service {short} is in no active profile, so it stays as it is.", "", Severity.NOTE
-            )
+            note = f"Service {short} is in no active profile, so it stays as it is."
+            yield Finding(MISSING, short, note, "", Severity.NOTE)
 
 
 def _find_uncommitted_changes(origin: Origin, state: State, plan: Plan) -> Iterator[Finding]:
@@ -235,17 +234,14 @@ def _explain_difference(difference: Difference, origin: Origin) -> Finding | Non
         place = _PLACES.get(difference.before, "its machine")
         if difference.before == CHECKOUT and inputs.is_variable(difference.name):
             name, place = variable, f"its {file or '.env'}"
-        return Finding(
-            EMPTIED, subject, f"{last} got {name} from {place}, but this run lacks it, which changes", remedy
-        )
+        fact = f"{last} got {name} from {place}, but this run lacks it, which changes"
+        return Finding(EMPTIED, subject, fact, remedy)
     if difference.now == NOWHERE and difference.before in (ENVIRONMENT, STORED) and not file:
-        return Finding(
-            EMPTIED, subject, f"{name} is empty or not set, so its default replaces another value in"
-        ).to_warning()
+        fact = f"{name} is empty or not set, so its default replaces another value in"
+        return Finding(EMPTIED, subject, fact).to_warning()
     if not _is_foreign(difference, origin):
         return None
     if not difference.is_certain:
-        return Finding(
-            LOCAL, subject, f"{name} comes from this checkout, and {last} may have had another value for"
-        ).to_warning()
+        fact = f"{name} comes from this checkout, and {last} may have had another value for"
+        return Finding(LOCAL, subject, fact).to_warning()
     return Finding(LOCAL, subject, f"{name} is not in git, and differs from what is deployed, which changes", remedy)

@@ -59,11 +59,8 @@ def check_restored_names(state: State, plan: Plan) -> Iterator[Finding]:
 
 
 def _list_other_services(state: State) -> list[ServiceSpec]:
-    return [
-        service["Spec"]
-        for service in state.all_services
-        if labels_of(service).get(NAMESPACE, state.stack) != state.stack and RUN_OF not in labels_of(service)
-    ]
+    others = [it for it in state.all_services if labels_of(it).get(NAMESPACE, state.stack) != state.stack]
+    return [service["Spec"] for service in others if RUN_OF not in labels_of(service)]
 
 
 def _describe_clash(network: str, name: str, services: str) -> str:
@@ -132,9 +129,8 @@ def _check_paths(
             server, path, _target = place
             if (is_apart and not server) or (place in before and not is_twin):
                 continue
-            fact = desired.prefix_place(
-                short, "Mounts", f"the service writes to {path}, as service {other['Name']} does"
-            )
+            sharing = f"the service writes to {path}, as service {other['Name']} does"
+            fact = desired.prefix_place(short, "Mounts", sharing)
             if is_twin and place not in before and not desired.stack_file:
                 yield Finding(PATH, path, fact, "Give it another path.")
             else:

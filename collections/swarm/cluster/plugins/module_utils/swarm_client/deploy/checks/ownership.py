@@ -38,9 +38,8 @@ def check_project(desired: Desired, state: State, origin: Origin) -> Iterator[Fi
             fact += " The stack then accepts files from anywhere."
         yield Finding(PROJECT, name, fact, "" if error else "Give this project another name.")
     elif error:
-        yield Finding(
-            PROJECT, name, f"the history will lack the repository and the commit, because {error}"
-        ).to_warning()
+        warning = f"the history will lack the repository and the commit, because {error}"
+        yield Finding(PROJECT, name, warning).to_warning()
     elif commit := repositories.find_unknown_commit(origin, state.history):
         fact = f"stack {name} was deployed from commit {commit}, which these files do not descend from"
         remedy = "If it is another project's stack, give this project another name."

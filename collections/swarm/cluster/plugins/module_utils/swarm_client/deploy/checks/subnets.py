@@ -57,11 +57,9 @@ def check_subnets(desired: Desired, state: State, plan: Plan) -> Iterator[Findin
     for short, change in plan.services.items():
         joined = [networks[it["name"]] for it in desired.services[short]["networks"] if it["name"] in networks]
         before = None if is_move else state.find_last_spec(short)
-        for text in (
-            *_list_settings(short, change.spec, before),
-            *_list_files(short, change.spec, blobs),
-            *_list_folder_files(short, change.spec, before, desired, state),
-        ):
+        texts = [*_list_settings(short, change.spec, before), *_list_files(short, change.spec, blobs)]
+        texts += _list_folder_files(short, change.spec, before, desired, state)
+        for text in texts:
             ranges = _parse_ranges(text.ranges)
             lost = [it for it in left if any(_trusts(one, it, kept) for one in ranges)]
             missing = sorted({str(subnet) for it in joined if not _covers(ranges, it.now) for subnet in it.ever})

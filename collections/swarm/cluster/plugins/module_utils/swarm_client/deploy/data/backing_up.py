@@ -75,9 +75,8 @@ class BackupMaker:
         obstacle = "the cluster has not applied its backup labels"
         for _waited in poll(self._timeout, POLL):
             if not repository or self._read_backups(name).get("Repository") == wanted:
-                return Jobs(self._client, self._timeout, lambda line: tell(f"backup of {name}: {line}")).start(
-                    name, "backups", {}
-                )
+                jobs = Jobs(self._client, self._timeout, lambda line: tell(f"backup of {name}: {line}"))
+                return jobs.start(name, "backups", {})
             tell(f"waiting to back up {name}: {obstacle}")
         raise ClientError(f"the backup has not started after {self._timeout} s: {obstacle}")
 

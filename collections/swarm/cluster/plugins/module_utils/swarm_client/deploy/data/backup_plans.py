@@ -193,10 +193,8 @@ def _list_restore_steps(
     names = {it["Volume"] for it in backups}
     users = sorted({user for it in volumes if it["Name"] in names for user in it["Services"]})
     replicas = {user: replicas_of(services.get(user, {}).get("Spec")) for user in users}
-    steps = [
-        *(f"{_SCALE} {user}=0" for user, count in replicas.items() if count),
-        *(f"swarm volume restore {it}" for it in arguments),
-        *(f"{_SCALE} {user}={count}" for user, count in replicas.items() if count),
-    ]
+    stops = [f"{_SCALE} {user}=0" for user, count in replicas.items() if count]
+    starts = [f"{_SCALE} {user}={count}" for user, count in replicas.items() if count]
+    steps = [*stops, *(f"swarm volume restore {it}" for it in arguments), *starts]
     why = "These volumes belong together, so no task may run until all are restored."
     return [f"{why} {aim}, run these:", *(f"  {step}" for step in steps)]

@@ -162,12 +162,9 @@ def check_merged_files(client: Client, stack: str, services: Iterable[Service]) 
     """Return a message for each volume that lacks the services' files after a rollout."""
     if not (wanted := merges.collect_wanted_versions([service["Spec"] for service in services])):
         return []
-    state = State(
-        stack,
-        levels.MERGED_FOLDERS,
-        volumes=list_managed_volumes(client),
-        tasks=list_tasks(client, filters=make_stack_filter(stack)),
-    )
+    managed = list_managed_volumes(client)
+    tasks = list_tasks(client, filters=make_stack_filter(stack))
+    state = State(stack, levels.MERGED_FOLDERS, volumes=managed, tasks=tasks)
     state = replace(state, volume_files=read_volume_files(client, state, wanted))
     return list(merges.describe_missing_files(wanted, state))
 
@@ -179,10 +176,8 @@ def describe_folder_versions(client: Client, desired: Desired, before: State) ->
     now, lines = read_volume_files(client, before, (it["volume"] for it in due)), []
     for folder in (it for it in due if it["volume"] in now and not now[it["volume"]].error):
         age = "new" if now[folder["volume"]].version == folder["digest"] else "old"
-        lines.append(
-            f"{format_folder(folder['path'])} has the {age} files for: "
-            f"{', '.join(merges.list_volume_users(folder['volume'], desired))}"
-        )
+        users = ", ".join(merges.list_volume_users(folder["volume"], desired))
+        lines.append(f"{format_folder(folder['path'])} has the {age} files for: {users}")
     return lines
 
 

@@ -90,15 +90,11 @@ def _reject_empty_successors(desired: Desired, state: State) -> Iterator[Finding
     volumes = state.managed_names
     in_use = {_locate_mount(mount) for service in state.services.values() for mount in list_mounts(service["Spec"])}
     for short, given in desired.services.items():
-        former = [
-            it
-            for it in list_mounts(state.find_last_spec(short))
-            if not it.get("ReadOnly") or PATH in read_mount_labels(it)
-        ]
+        last_mounts = list_mounts(state.find_last_spec(short))
+        former = [it for it in last_mounts if not it.get("ReadOnly") or PATH in read_mount_labels(it)]
         before = {mount["Target"]: _locate_mount(mount) for mount in former}
-        for mount in (
-            it for it in given["mounts"] if it["type"] == "bind" or (it["type"] == "volume" and "labels" in it)
-        ):
+        wanted = [it for it in given["mounts"] if it["type"] == "bind" or (it["type"] == "volume" and "labels" in it)]
+        for mount in wanted:
             old, new = before.get(mount["target"], ""), _format_place(mount.get("source"), mount.get("subpath"))
             if old.partition("/")[0] in volumes and new not in {old, *volumes, *in_use} and "{{" not in new:
                 text = f"{mount['target']} has the data of volume {old}, and would get {new}"

@@ -235,10 +235,8 @@ def _reject_unknown_paths(folder: ProjectFolder, files: VolumeFiles, choices: li
 
 def _reject_wrong_choices(merged: list[ProjectFolder], options: Options) -> Iterator[str]:
     for path in set(map(_to_absolute_path, options.keep_task)) & set(map(_to_absolute_path, options.keep_project)):
-        yield (
-            f"{format_folder(posixpath.relpath(path, _to_absolute_path('.')))} cannot keep both the task's "
-            f"version and the project's"
-        )
+        shown = format_folder(posixpath.relpath(path, _to_absolute_path(".")))
+        yield f"{shown} cannot keep both the task's version and the project's"
     known = ", ".join(format_folder(it["path"]) for it in merged) or "none"
     for path in (*options.keep_task, *options.keep_project):
         if not path.strip() or not any(_select_choices(it["path"], Options(keep_task=(path,))) for it in merged):
@@ -264,9 +262,8 @@ def collect_wanted_versions(specs: list[ServiceSpec]) -> dict[str, tuple[str, st
 
 def describe_missing_files(wanted: Mapping[str, tuple[str, str]], state: State) -> Iterator[str]:
     """Describe the files that a rollout has not merged, as when a task changed one while it stopped."""
-    started = [
-        ServiceSpec(TaskTemplate=it["Spec"]) for it in state.tasks if it["Status"]["State"] in ("running", "complete")
-    ]
+    started_tasks = [it for it in state.tasks if it["Status"]["State"] in ("running", "complete")]
+    started = [ServiceSpec(TaskTemplate=it["Spec"]) for it in started_tasks]
     for volume, (path, digest) in wanted.items():
         files = state.volume_files.get(volume)
         if files is None or not any(collect_wanted_versions([spec]).get(volume) == (path, digest) for spec in started):

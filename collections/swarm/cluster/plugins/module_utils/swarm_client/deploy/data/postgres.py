@@ -191,10 +191,8 @@ def judge_libraries(old: Library | None, new: Library | None) -> tuple[str, bool
         return "", False
     change = f"the image changes from {old} to {new}"
     if old.debian and new.debian and (old.debian < _NEW_ORDER) == (new.debian < _NEW_ORDER):
-        return (
-            f"{change}, whose C library may sort text differently: indexes can miss rows, and CREATE DATABASE can fail",
-            False,
-        )
+        risk = "indexes can miss rows, and CREATE DATABASE can fail"
+        return f"{change}, whose C library may sort text differently: {risk}", False
     return f"{change}, whose C library sorts text differently: PostgreSQL's indexes would miss rows", True
 
 

@@ -144,12 +144,8 @@ def _describe_host_ties(desired: Desired, plan: Plan) -> Iterator[str]:
 
 
 def _describe_ignored_files(desired: Desired) -> Iterator[str]:
-    paths = [
-        escape_controls(format_folder(posixpath.join(it["path"], path)))
-        for it in desired.folders
-        for path in it["behind"]
-        if path != "./"
-    ]
+    ignored = [posixpath.join(it["path"], path) for it in desired.folders for path in it["behind"] if path != "./"]
+    paths = [escape_controls(format_folder(path)) for path in ignored]
     if paths:
         paths.sort(key=lambda path: (not path.endswith("/"), path.count("/")))
         named = [path.replace("././", "./") for path in paths[:MOST_NAMED]]
@@ -162,9 +158,8 @@ def _describe_ignored_files(desired: Desired) -> Iterator[str]:
 
 
 def _describe_file_mounts(desired: Desired) -> Iterator[str]:
-    if paths := [
-        format_folder(posixpath.normpath(f"{it['path']}/{path}")) for it in desired.folders for path in it["apart"]
-    ]:
+    apart = [posixpath.normpath(f"{it['path']}/{path}") for it in desired.folders for path in it["apart"]]
+    if paths := [format_folder(path) for path in apart]:
         yield (
             f"A mount of a single file has the project's version, and not what tasks write to it through its folder: "
             f"{', '.join(paths)}. To share such a file, mount the folder."
@@ -215,11 +210,8 @@ def _warn_of_unmounted_data(desired: Desired, state: State) -> Iterator[Finding]
         if path := parse_folder_path(state.stack, name := volume["Name"]):
             yield describe_unused_volume(name, f"{format_folder(path)}, but the compose files no longer mount it")
     for short, given in desired.services.items():
-        before = {
-            it["Target"]: it.get("Source")
-            for it in list_mounts(state.find_spec(short))
-            if PATH not in read_mount_labels(it)
-        }
+        present = list_mounts(state.find_spec(short))
+        before = {it["Target"]: it.get("Source") for it in present if PATH not in read_mount_labels(it)}
         for mount in given["mounts"]:
             if PATH in mount.get("labels", {}) and (old := before.get(mount["target"])) and old != mount["source"]:
                 text = f"{mount['target']} will no longer have the data of {old}"

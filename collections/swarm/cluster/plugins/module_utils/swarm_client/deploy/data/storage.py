@@ -172,9 +172,8 @@ def plan_adoptions(users: list[User], specs: dict[str, ServiceSpec], owners: dic
         sources = {SERVICE_NAME.sub(spec["Name"], mount.get("Source", "")) for mount in list_mounts(spec)}
         for name in replace(user, volumes=tuple(sources.intersection(user.volumes))).names:
             hosts.setdefault(name, set()).add(read_fixed_host(spec))
-    return {
-        name: min(found) for name, found in hosts.items() if len(found) == 1 and min(found) and not owners.get(name)
-    }
+    only_hosts = {name: min(found) for name, found in hosts.items() if len(found) == 1}
+    return {name: host for name, host in only_hosts.items() if host and not owners.get(name)}
 
 
 def list_companions(users: list[User], owners: dict[str, str]) -> dict[str, str]:

@@ -72,11 +72,8 @@ def _describe_missing_limit(node: Node, answer: Json) -> str:
 
 def _describe_shortage(node: Node, memory: int) -> str:
     host = hostname_of(node)
-    origin = (
-        f"set by its label {MEMORY_LABEL}"
-        if MEMORY_LABEL in labels_of(node)
-        else "the memory that the host has available for builds"
-    )
+    has_label = MEMORY_LABEL in labels_of(node)
+    origin = f"set by its label {MEMORY_LABEL}" if has_label else "the memory that the host has available for builds"
     return (
         f"The builds on {host} have reached their memory limit of {memory // 2**20} MiB, which is {origin}. Build with "
         f"{ELSEWHERE}, or allow more with {Action.DOCKER(f'node update --label-add {MEMORY_LABEL}=SIZE {host}')}."

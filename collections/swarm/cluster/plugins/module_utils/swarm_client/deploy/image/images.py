@@ -137,15 +137,11 @@ class BuiltImages:
         self._ids_in_use = {reference.partition("@")[2] for reference in in_use}
         forced: set[str] = set()
         for digest, build in self._builds.items():
-            if (
-                build["always"]
-                or (self._options.rebuild and not build["folder"] and "taken" not in build)
-                or forced.intersection(build["bases"])
-            ):
+            is_rebuilt = self._options.rebuild and not build["folder"] and "taken" not in build
+            if build["always"] or is_rebuilt or forced.intersection(build["bases"]):
                 forced.add(digest)
-        answers = query_each(
-            lambda digest: self._find_build(digest, in_use), self._builds.keys() - forced - self.found.keys()
-        )
+        unknown = self._builds.keys() - forced - self.found.keys()
+        answers = query_each(lambda digest: self._find_build(digest, in_use), unknown)
         self.found |= {digest: image for digest, image in answers.items() if image and suits(digest, image)}
         for digest, build in reversed(self._builds.items()):
             for base in build["bases"] if digest not in self.found and not self._is_local else ():
@@ -238,11 +234,9 @@ class BuiltImages:
             output = error.output
             raise
         finally:
-            self._begin_note(
-                Seconds=0 if self._builds[digest]["folder"] or self._is_local else time.monotonic() - began,
-                Steps=re.findall(r"(?m) ---> ([0-9a-f]{12})$", output),
-                Result=self.found.get(digest, {}).get("Id", ""),
-            )
+            seconds = 0 if self._builds[digest]["folder"] or self._is_local else time.monotonic() - began
+            steps = re.findall(r"(?m) ---> ([0-9a-f]{12})$", output)
+            self._begin_note(Seconds=seconds, Steps=steps, Result=self.found.get(digest, {}).get("Id", ""))
 
     def _check_bases(self, digest: str) -> None:
         """Raise ClientError if a new build may have a wrong base. It then loses its tag, so that no run finds it."""
@@ -274,9 +268,8 @@ class BuiltImages:
 
     def discard(self, digests: Iterable[str], in_use: set[str]) -> None:
         """Make the next run build these again, unless a service still has them."""
-        for digest in (
-            it for it in digests if "RepoTags" in self.found.get(it, {}) and self.found[it]["Id"] not in in_use
-        ):
+        unused = (it for it in digests if "RepoTags" in self.found.get(it, {}) and self.found[it]["Id"] not in in_use)
+        for digest in unused:
             self._engine.delete(f"/images/{self._repository}:{digest}", force=True)
 
     def report_builds(self, **more: object) -> None:

@@ -46,9 +46,8 @@ def find_build_platforms(digest: str, desired: Desired, state: State) -> list[Pl
         return _to_spec_platforms(_read_requested_platform(desired.builds[digest]) or state.build_platform)
     specs = (service["Spec"] for service in state.services.values())  # only they know an image on another host
     running = (placement_of(spec).get("Platforms") for spec in specs if image_of(spec).endswith(f"@{built['Id']}"))
-    return _to_spec_platforms({"OS": built.get("Os", ""), "Architecture": built.get("Architecture", "")}) or next(
-        filter(None, running), []
-    )
+    own = _to_spec_platforms({"OS": built.get("Os", ""), "Architecture": built.get("Architecture", "")})
+    return own or next(filter(None, running), [])
 
 
 def suits_option(desired: Desired, state: State, digest: str, image: Json) -> bool:
@@ -106,19 +105,13 @@ def review_platforms(desired: Desired, state: State, options: Options, plan: Pla
             remedy = _advise_platform(short, hosts, desired, state, options.uses_key)
             yield Finding(NO_IMAGE, desired.services[short]["image"], fact, remedy)
             continue
-        chosen = select_suited_nodes(
-            select_suited_nodes(hosts, offered if digest else None), placement_of(change.spec).get("Platforms")
-        )
+        able = select_suited_nodes(hosts, offered if digest else None)
+        chosen = select_suited_nodes(able, placement_of(change.spec).get("Platforms"))
         if others := [node for node in hosts if node not in chosen]:
-            plan.notes.append(
-                f"{change.name} runs only on {_format_platforms(list(map(read_node_platform, chosen)))}: "
-                f"{_describe_nodes(others)}."
-            )
-        if (
-            digest
-            and digest not in state.built
-            and not any(_can_run(state.build_platform, it) for it in offered or [{}])
-        ):
+            platforms = _format_platforms(list(map(read_node_platform, chosen)))
+            plan.notes.append(f"{change.name} runs only on {platforms}: {_describe_nodes(others)}.")
+        needs_build = digest and digest not in state.built
+        if needs_build and not any(_can_run(state.build_platform, it) for it in offered or [{}]):
             plan.notes.append(f"{change.name} is built under emulation, because its platform is not the builder's.")
 
 

@@ -22,11 +22,8 @@ def await_spares(
     """Wait for the spare copies, and return warnings about impossible ones. `built`: the ids of this run's builds.
     Raises ClientError if a copy is still under way after `timeout` seconds."""
     if state.level < levels.IMAGE_COPIES:
-        return (
-            ["built images may be on one host only; upgrade all hosts, so that two hosts keep each image"]
-            if built
-            else []
-        )
+        warning = "built images may be on one host only; upgrade all hosts, so that two hosts keep each image"
+        return [warning] if built else []
 
     @cache
     def has_one_host() -> bool:

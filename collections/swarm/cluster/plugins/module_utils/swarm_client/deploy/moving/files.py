@@ -137,7 +137,6 @@ def _read_members(packed: bytes, target: str) -> tuple[Files, Permissions]:
             if member.isdir():
                 folders[path] = owner
             elif member.isfile() or member.islnk():
-                permissions[path] = narrow_by_folders(
-                    owner, (folders[it] for it in reversed(folders) if is_inside(path, it))
-                )
+                enclosing = (folders[it] for it in reversed(folders) if is_inside(path, it))
+                permissions[path] = narrow_by_folders(owner, enclosing)
     return files, permissions

@@ -29,18 +29,14 @@ def collect_private_files(project: Project) -> dict[str, dict[str, FileOwner]]:
 
 def list_host_names(project: Project, plan: Plan) -> list[Json]:
     """Return the containers' names with their tasks' data, as the agent's api/host_names.py takes them."""
-    return [
-        {
-            "Service": container.service,
-            "Slot": find_slot(container, project)
-            if mode_of(plan.services[container.service].spec) == "replicated"
-            else 0,
-            "Hostname": container.inspected["Config"]["Hostname"],
-            "Sources": sources,
-        }
-        for container in project.containers
-        if (sources := _list_written(container, project, plan))
-    ]
+    names: list[Json] = []
+    for container in project.containers:
+        if sources := _list_written(container, project, plan):
+            is_replicated = mode_of(plan.services[container.service].spec) == "replicated"
+            slot = find_slot(container, project) if is_replicated else 0
+            hostname = container.inspected["Config"]["Hostname"]
+            names.append({"Service": container.service, "Slot": slot, "Hostname": hostname, "Sources": sources})
+    return names
 
 
 def _list_written(container: Container, project: Project, plan: Plan) -> list[str]:

@@ -75,9 +75,8 @@ class ComposeHost:
         """Return the project with what the checks compare. `files` has the targets to read, by service."""
         names = {*images, *(it.inspected["Image"] for it in project.containers)}
         found = query_each(lambda it: self._client.find(f"/images/{it}/json") or {}, names)
-        containers = [
-            replace(it, image=found[it.inspected["Image"]]) for it in self.add_files(project, files).containers
-        ]
+        with_files = self.add_files(project, files)
+        containers = [replace(it, image=found[it.inspected["Image"]]) for it in with_files.containers]
         joined = {name for it in project.containers for name in it.endpoints}
         local = {it["Name"] for it in self._client.get("/networks") if it["Scope"] == "local"}
         return replace(

@@ -116,11 +116,8 @@ def find_successors(container: Container, project: Project, plan: Plan) -> dict[
     spec = plan.services[container.service].spec
     slot = find_slot(container, project)
     has_task = slot <= (replicas_of(spec) or 1)
-    return {
-        clean_path(it["Target"]): {**it, "Source": SLOT.sub(str(slot), it.get("Source", ""))}
-        for it in list_mounts(spec)
-        if has_task or not SLOT.search(it.get("Source", ""))
-    }
+    mounts = [it for it in list_mounts(spec) if has_task or not SLOT.search(it.get("Source", ""))]
+    return {clean_path(it["Target"]): {**it, "Source": SLOT.sub(str(slot), it.get("Source", ""))} for it in mounts}
 
 
 def _find_copy_source(mount: Json, successor: Mount) -> str:

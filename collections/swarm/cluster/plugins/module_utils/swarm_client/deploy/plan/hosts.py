@@ -48,11 +48,8 @@ def choose_hosts(desired: Desired, state: State, pinned: dict[str, str], plan: P
     hosts: dict[str, str] = {}
     groups = _group_services(desired)
     for group in (group for group in groups if not pinned.keys().isdisjoint(group)):
-        present = {
-            short: pinned[short] or _find_current_host(state.find_service(short), state)
-            for short in group
-            if short in pinned
-        }
+        members = [short for short in group if short in pinned]
+        present = {short: pinned[short] or _find_current_host(state.find_service(short), state) for short in members}
         claims = dict(_find_required_hosts(group, desired, state, pinned))
         common = next(filter(None, (*claims, *present.values())), "")
         hosts.update({short: (host if len(claims) > 1 else "") or common for short, host in present.items()})
@@ -69,9 +66,8 @@ def choose_hosts(desired: Desired, state: State, pinned: dict[str, str], plan: P
         fact = "no node is active and ready, so there is no host for the stack's data"
         plan.findings.append(Finding(INVALID, state.stack, fact))
     for group in groups:
-        hosts.update(
-            {short: _choose_suitable_host(home, group, desired, state) for short in group if hosts.get(short) == ""}
-        )
+        unplaced = [short for short in group if hosts.get(short) == ""]
+        hosts.update({short: _choose_suitable_host(home, group, desired, state) for short in unplaced})
     plan.findings += [it for group in groups for it in _warn_of_split_group(group, desired, hosts) if state.manager]
     return hosts
 
@@ -96,16 +92,14 @@ def _find_required_hosts(
         if host := find_named_host(desired.services[short]["placement"]["constraints"]):
             yield host, short
     for name, service in state.services.items():  # also one that has left the files, as after a rename
-        if (used := _find_shared_resources(local, _list_mount_sources(service["Spec"]))) and (
-            host := _find_current_host(service, state)
-        ):
+        used = _find_shared_resources(local, _list_mount_sources(service["Spec"]))
+        if used and (host := _find_current_host(service, state)):
             yield host, f"{used[0]} of {name}"
     known = set(map(hostname_of, state.nodes)) - {""}
     in_use = [it for service in state.services.values() for it in _list_mount_sources(service["Spec"])]
     for name, kept in state.departed.items():  # the stack was taken down, perhaps through another manager
-        used = _find_shared_resources(
-            [it for it in local if not _find_shared_resources([it], in_use)], _list_mount_sources(kept["Spec"])
-        )
+        idle = [it for it in local if not _find_shared_resources([it], in_use)]
+        used = _find_shared_resources(idle, _list_mount_sources(kept["Spec"]))
         if used and (host := read_fixed_host(kept["Spec"])) in known:
             yield host, f"{used[0]} of {name}"
     for name in local:
@@ -122,11 +116,8 @@ def _warn_of_split_group(group: list[str], desired: Desired, hosts: dict[str, st
     for position, short in enumerate(single):
         step = desired.steps[short]
         for other in (it for it in single[:position] if not where[short] or where[it] != where[short]):
-            if both := [
-                it
-                for it in _find_shared_resources(step["local"], desired.steps[other]["local"])
-                if it not in step["volumes"]
-            ]:
+            shared = _find_shared_resources(step["local"], desired.steps[other]["local"])
+            if both := [it for it in shared if it not in step["volumes"]]:
                 text = (
                     f"the service shares {both[0]} with {other} only on the same host; give both services the same "
                     "node.hostname constraint"
@@ -154,9 +145,6 @@ def _choose_suitable_host(home: str, group: list[str], desired: Desired, state: 
 
 
 def _choose_default_host(nodes: list[Node], state: State) -> str:
-    usable = [
-        (node["ID"] != state.manager, hostname_of(node))
-        for node in nodes
-        if node.get("Spec", {}).get("Availability") == "active" and node_state_of(node) == "ready"
-    ]
+    active = [node for node in nodes if node.get("Spec", {}).get("Availability") == "active"]
+    usable = [(node["ID"] != state.manager, hostname_of(node)) for node in active if node_state_of(node) == "ready"]
     return min(usable)[1] if usable else ""

@@ -84,9 +84,8 @@ def _plan_project(desired: Desired, state: State, options: Options) -> Plan:
         repeat = Repeat.SMOKE_TEST if short in tests and is_untested else None
         given["mounts"] = [merges.complete_mount(short, mount, state, options) for mount in given["mounts"]]
         given = apply_file_owners(short, given, state, plan)
-        if _keeps_its_mode(short, desired, state, plan) and (
-            change := plan_service(short, given, names, desired, state, repeat)
-        ):
+        keeps_mode = _keeps_its_mode(short, desired, state, plan)
+        if keeps_mode and (change := plan_service(short, given, names, desired, state, repeat)):
             declared[short] = change
     needs = merges.add_donor_waits(desired, state)
     backups, needs = backup_plans.plan_backups(desired, state, declared, needs, plan)
@@ -156,12 +155,10 @@ def _plan_storage(desired: Desired, state: State, untouched: set[str], plan: Pla
     if owners is None and any(user.volumes for user in users):
         fact = "volumes are not managed until all hosts are upgraded, so their services stay on one host"
         plan.warn(LOW_LEVEL, volumes.LABEL, fact)
-    folders = {
-        short: Folders.from_service(
-            whole.to_full_name(short), given, state.find_spec(short), state.images.get(short, Image("")).folders
-        )
-        for short, given in whole.services.items()
-    }
+    folders = {}
+    for short, given in whole.services.items():
+        image = state.images.get(short, Image(""))
+        folders[short] = Folders.from_service(whole.to_full_name(short), given, state.find_spec(short), image.folders)
     users, keeping, warnings = storage.add_kept_folders(users, folders, owners, state.level)
     keeping = {short: it for short, it in keeping.items() if short in desired.services}
     plan.kept_folders = [entry for it in keeping.values() for entry in it.describe()]
@@ -189,10 +186,8 @@ def _plan_storage(desired: Desired, state: State, untouched: set[str], plan: Pla
         if beside := companions.get(short) or present.get(storage.BESIDE):
             params["labels"] = {**params["labels"], storage.BESIDE: beside}
     for short, host in hosts.choose_hosts(desired, state, decision.pinned, plan).items():
-        found[short]["placement"] = {
-            **found[short]["placement"],
-            "constraints": [storage.ON_HOST + host] if host else None,
-        }
+        constraints = [storage.ON_HOST + host] if host else None
+        found[short]["placement"] = {**found[short]["placement"], "constraints": constraints}
     return found
 
 

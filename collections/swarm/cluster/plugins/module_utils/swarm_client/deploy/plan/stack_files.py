@@ -21,9 +21,8 @@ def plan_stack_file(desired: Desired, state: State, options: Options) -> Plan:
     """Return the changes in the order in which they are sent."""
     plan = Plan(findings=[it.to_warning() for it in ownership.check_objects(desired, state)])
     # As with Docker, its name alone chooses the stack.
-    if options.origin.source and (
-        mismatch := repositories.describe_mismatch(desired.name, options.origin, state.history)
-    ):
+    mismatch = options.origin.source and repositories.describe_mismatch(desired.name, options.origin, state.history)
+    if mismatch:
         plan.warn(ownership.PROJECT, desired.name, f"{mismatch}. These files take over the stack's services and data.")
     names = plan_objects(desired, state, options, plan)
     known = set(map(desired.to_full_name, desired.services))

@@ -69,13 +69,11 @@ def warn_of_missing_guards(plan: Plan, services: list[Service]) -> list[str]:
     for change in plan.services.values():
         now = specs.get(change.name, {})
         if labels := find_lost_guards(change.spec, now):
-            found.append(
-                f"service {change.name} still lacks the guard {', '.join(labels.values())}, because it has old labels"
-            )
+            lacking = ", ".join(labels.values())
+            found.append(f"service {change.name} still lacks the guard {lacking}, because it has old labels")
         if labels := find_lost_guards(_find_former_spec(change, plan), now, specs.values()):
-            found.append(
-                f"service {change.name} has lost the guard {', '.join(labels.values())}, so more clients may reach it"
-            )
+            lost = ", ".join(labels.values())
+            found.append(f"service {change.name} has lost the guard {lost}, so more clients may reach it")
     return found
 
 

@@ -180,9 +180,8 @@ def _check_copy(export: Json, use: Use, all_uses: list[Use], target: Target) -> 
     last_used = f"service {use.service} last used {name} on {use.host}"
     if owner := target.owners.get(name):
         is_contested = use.host != owner and use.host in copies
-        return (
-            Finding(DATA, name, f"{last_used}, but the managed volume is on {owner}", choose) if is_contested else None
-        )
+        fact = f"{last_used}, but the managed volume is on {owner}"
+        return Finding(DATA, name, fact, choose) if is_contested else None
     if not use.host:
         fact = f"the export does not say where service {use.service} used volume {name}, which is on {_join(copies)}"
         return Finding(DATA, name, fact, choose) if copies - homes else None

@@ -144,9 +144,8 @@ def _iptables_places(wishes: Wishes) -> list[list[str]]:
     ]
     own += [f"-d {wishes.vrrp} -p {_VRRP}"] if wishes.vrrp else []
     listing = firewall_chains.iptables_listing()
-    public = [
-        f"-p tcp --dport {it}" for it in _unnamed(wishes.public, firewall_chains.iptables_ports(listing, "swarm-"))
-    ]
+    unnamed = _unnamed(wishes.public, firewall_chains.iptables_ports(listing, "swarm-"))
+    public = [f"-p tcp --dport {it}" for it in unnamed]
 
     def place(name: str, matches: Sequence[str], before: str) -> list[str]:
         return ["iptables", name, "\n".join(f"-A {name} {match} -j ACCEPT" for match in matches), before]

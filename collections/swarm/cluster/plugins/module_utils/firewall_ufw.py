@@ -47,11 +47,8 @@ def changes(user_rules: str, wishes: Wishes) -> tuple[list[Rule], list[Rule]]:
         for protocol, ports, source_ports, source, comment in _RULE.findall(user_rules)
     }
     ours = [rule for rule, comment in comments.items() if comment == COMMENT.encode().hex()]
-    plain = [
-        Rule(source, protocol, ",".join(map(str, ports)))
-        for source in wishes.sources
-        for protocol, ports in wishes.ports.items()
-    ]
+    port_lists = {protocol: ",".join(map(str, ports)) for protocol, ports in wishes.ports.items()}
+    plain = [Rule(source, protocol, ports) for source in wishes.sources for protocol, ports in port_lists.items()]
     wanted = [it._replace(source_ports=_ALL_PORTS) if it in comments and it not in ours else it for it in plain]
     return [rule for rule in wanted if rule not in comments], [rule for rule in ours if rule not in wanted]
 

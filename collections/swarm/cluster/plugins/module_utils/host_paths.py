@@ -62,9 +62,8 @@ def gather(facts: Json, explicit: str, hint: str, takes_any: bool) -> Json:
     links = unwired_links(hostfacts.ip_list("-d", "link"))
     unwired = [address for name, address in addresses.items() if name.partition(":")[0] in links]
     fixed = explicit or (member["address"] if member.get("address") in addresses.values() else "")
-    address, finding = address_choice.choose_address(
-        addresses, fixed, hint, takes_any, facts["default_route_address"], unwired=unwired
-    )
+    routed = facts["default_route_address"]
+    address, finding = address_choice.choose_address(addresses, fixed, hint, takes_any, routed, unwired=unwired)
     return {
         "address": address,
         "address_finding": finding,

@@ -139,9 +139,8 @@ def find_login() -> Port | None:
     """Return where the ssh login of this process came in. sudo drops the variable, so an ancestor may have it."""
     pid = os.getpid()
     while pid > 1:
-        if found := re.search(
-            r"(?:^|\0)SSH_CONNECTION=\S+ \d+ (\S+) (\d+)", hostfacts.contents(f"/proc/{pid}/environ")
-        ):
+        environment = hostfacts.contents(f"/proc/{pid}/environ")
+        if found := re.search(r"(?:^|\0)SSH_CONNECTION=\S+ \d+ (\S+) (\d+)", environment):
             return Port(int(found[2]), "tcp", found[1].removeprefix("::ffff:"))
         parent = re.search(r"^PPid:\s+(\d+)", hostfacts.contents(f"/proc/{pid}/status"), re.MULTILINE)
         pid = int(parent[1]) if parent else 0

@@ -52,9 +52,8 @@ def _addresses(facts: Facts, candidates: Mapping[str, list[str]], surveys: Seque
     if not surveys:
         return {name: facts[name]["address"] if len(it) > 1 else it[0] for name, it in candidates.items()}
     arrived = {(source, destination) for survey in surveys for source, destination in survey["arrived"]}
-    return choose_reachable_addresses(
-        candidates, arrived, {name: _fallback(facts[name], candidates[name]) for name in facts}
-    )
+    fallbacks = {name: _fallback(facts[name], candidates[name]) for name in facts}
+    return choose_reachable_addresses(candidates, arrived, fallbacks)
 
 
 def _is_encrypted(facts: Facts, data_paths: Iterable[str], is_new: bool, settings: Json) -> bool:

@@ -178,9 +178,8 @@ class Restore:
             self._back_up_state()
         lines = [f"Backups are on again. The new state is in {repository or self._params['repository']}."]
         ready = [it["Name"] for it in volumes.list_managed_volumes(self._client) if it["State"] == "ready"]
-        return lines + self._begin_backups(
-            [it["name"] for it in self._params["plan"]["volumes"] if it["name"] in ready]
-        )
+        restored = [it["name"] for it in self._params["plan"]["volumes"] if it["name"] in ready]
+        return lines + self._begin_backups(restored)
 
     def _await_copy(self) -> None:
         def of_state() -> OffsiteHealth:

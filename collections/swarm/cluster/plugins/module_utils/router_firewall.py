@@ -44,9 +44,8 @@ def without_firewalld_rule(zone: str) -> list[int]:
     services = " ".join(re.findall(r"^\s*services:(.*)", zone, re.M) + re.findall(r'service name="(.*?)"', zone))
     ports = re.findall(r"([\d-]+)/tcp", " ".join(re.findall(r"^\s*ports:(.*)", zone, re.M)))
     ports += re.findall(r' port port="([\d-]+)" protocol="tcp"', zone)
-    return [
-        port for port, name in PORTS.items() if name not in services.split() and not lists_port(port, ",".join(ports))
-    ]
+    listed_services, listed_ports = services.split(), ",".join(ports)
+    return [port for port, name in PORTS.items() if name not in listed_services and not lists_port(port, listed_ports)]
 
 
 def _has_ufw(module: Any) -> bool:

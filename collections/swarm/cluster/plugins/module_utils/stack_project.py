@@ -259,11 +259,8 @@ class Stack(Declaration):
         )
         output = output.replace(build_script.HEARTBEAT, "")
         if code:
-            subject = (
-                f"the upload of {format_folder(recipe['folder'])}"
-                if recipe["folder"]
-                else f"the build of {recipe['tags'][0]}"
-            )
+            folder = recipe["folder"]
+            subject = f"the upload of {format_folder(folder)}" if folder else f"the build of {recipe['tags'][0]}"
             raise BuildFailed("\n".join([f"{subject} failed:", *output.splitlines()[-BUILD_LINES:]]), output)
         return str(output)
 

@@ -130,10 +130,7 @@ def release_reserve(module: SwarmModule, client: Client, result: dict[str, Any])
 
 
 def main() -> None:
-    module = SwarmModule(
-        argument_spec={**CONNECTION_SPEC, **OPTIONS},
-        required_if=[("state", "released", ["node"])],
-    )
+    module = SwarmModule(argument_spec={**CONNECTION_SPEC, **OPTIONS}, required_if=[("state", "released", ["node"])])
     result: dict[str, Any] = {"changed": False, "deleted": [], "kept": [], "freed": 0}
     make_room = prune_copies if module.params["state"] == "pruned" else release_reserve
     try:

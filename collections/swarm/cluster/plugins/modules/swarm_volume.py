@@ -343,11 +343,8 @@ class ManagedVolume(Declaration):
         """Put one path of a backup into the live volume."""
         if not self._can_check(self.name):
             return
-        path, term, overwrite = (
-            backup_reads.read_path(self.params["path"]),
-            self.params["backup"],
-            self.params["replace"],
-        )
+        path = backup_reads.read_path(self.params["path"])
+        term, overwrite = self.params["backup"], self.params["replace"]
         backup = backup_reads.find_backup(self.jobs, self.name, term or "")
         if overwrite and not (term and backup.id.startswith(term)):
             cause = "replace makes a new backup, which the next run could choose and so undo this restore"
@@ -448,9 +445,8 @@ class ManagedVolume(Declaration):
     def _await_tasks(self, volume: VolumeInfo) -> None:
         group = volume_changes.await_group(self.client, volume, self.wait_timeout)
         done = f"volume {self.name} is on {volume['Hostname']}"
-        self.warnings += volume_changes.require_tasks(
-            self.client, [it["Name"] for it in group], done, self.wait_timeout
-        )
+        names = [it["Name"] for it in group]
+        self.warnings += volume_changes.require_tasks(self.client, names, done, self.wait_timeout)
 
     def _remove(self, verb: str, meanwhile: str, keep_data: bool) -> None:
         volume = self.find()

@@ -28,11 +28,8 @@ def agent_of(node: Node) -> str:
 
 def agent_problems(nodes: Sequence[Node]) -> list[str]:
     """One sentence for each node that is down for a known reason, and for each whose agent is behind."""
-    found = [
-        f"node {node['hostname'] or node['id']}: {node['message']}"
-        for node in nodes
-        if node["state"] != "ready" and node["message"]
-    ]
+    explained = [node for node in nodes if node["state"] != "ready" and node["message"]]
+    found = [f"node {node['hostname'] or node['id']}: {node['message']}" for node in explained]
     if any(node["leader"] and not node["agent"] for node in nodes):
         # Such a leader does not record what the other agents report.
         return [*found, f"the leader runs an agent older than 0.5, and other hosts may too: run {Action.UPGRADE()}"]

@@ -55,9 +55,8 @@ def find_misspelt_groups(run: Run) -> list[str]:
     in_use = re.findall(r"[\w-]+", " ".join(run.other_plays))
     strangers = [name for name, hosts in run.groups.items() if name not in in_use and not members.issuperset(hosts)]
     # A longer name such as ci_workers is no slip.
-    return [
-        name for name in strangers if "workers" not in name and get_close_matches(name.lower(), ["workers"], 1, 0.85)
-    ]
+    candidates = [name for name in strangers if "workers" not in name]
+    return [name for name in candidates if get_close_matches(name.lower(), ["workers"], 1, 0.85)]
 
 
 def check_run(run: Run) -> tuple[list[str], list[str]]:

@@ -126,12 +126,8 @@ class Absence:
                 raise ClientError(
                     f"{self.host} is paused, so its tasks would not start again after a reboot; activate or drain it"
                 )
-            self._wait_until_clear(
-                self._list_cluster_problems,
-                f"the cluster is not healthy enough to reboot {self.host}",
-                _advise_ignoring(),
-                min(SETTLE, self._timeout),
-            )
+            subject = f"the cluster is not healthy enough to reboot {self.host}"
+            self._wait_until_clear(self._list_cluster_problems, subject, _advise_ignoring(), min(SETTLE, self._timeout))
         return self._check_costs(accepted)
 
     def _check_costs(self, accepted: Collection[str]) -> schema.Absence:
@@ -153,9 +149,8 @@ class Absence:
     def wait_until_empty(self, accepted: Collection[str], notice: int) -> schema.Absence:
         """Wait until nothing depends on the node, and for `notice` seconds. Then check and return the costs again."""
         noticed = time.monotonic() + notice
-        self._wait_until_clear(
-            self._list_remaining_work, f"{self.host} is still in use", "Fix that, or raise the timeout.", self._timeout
-        )
+        subject = f"{self.host} is still in use"
+        self._wait_until_clear(self._list_remaining_work, subject, "Fix that, or raise the timeout.", self._timeout)
         time.sleep(max(0.0, noticed - time.monotonic()))
         if not has_begun(self.read_node()):
             raise ClientError(f"someone has changed the availability of {self.host}, which cancels its reboot")
@@ -253,11 +248,8 @@ class Absence:
         ignored.update(list_completed_services(self._client, services))
         answer = self.read_status(with_names=False)
         unsettled = answer["Unsettled"]
-        found = [
-            *self._list_node_problems(),
-            *answer["OtherPaths"],
-            *problems(nodes, services, [], ignored, managers=False),
-        ]
+        found = [*self._list_node_problems(), *answer["OtherPaths"]]
+        found += problems(nodes, services, [], ignored, managers=False)
         return list(dict.fromkeys([*found, *(text for name, text in unsettled.items() if name not in ignored)]))
 
 

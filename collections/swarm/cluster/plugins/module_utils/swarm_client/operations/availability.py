@@ -64,10 +64,9 @@ def await_drain(access: Access, node: Node, name: str) -> list[str]:
 
     if node_state_of(node) != "down":
         access.wait_until(check_drained, f"{name} is not drained")
-    return kills.list_warnings(host=hostname_of(node) or node["ID"][:12]) + [
-        f"data stays on {it['Hostname']}: {volumes.describe_volume_state(it)}"
-        for it in volumes.list_owned_volumes(client, node["ID"])
-    ]
+    warnings = kills.list_warnings(host=hostname_of(node) or node["ID"][:12])
+    staying = volumes.list_owned_volumes(client, node["ID"])
+    return warnings + [f"data stays on {it['Hostname']}: {volumes.describe_volume_state(it)}" for it in staying]
 
 
 def _list_running_tasks(tasks: list[Task], services: dict[str, str]) -> list[str]:

@@ -78,9 +78,8 @@ def find_backup(jobs: Jobs, name: str, term: str) -> Backup:
 
 
 def _start_reading(jobs: Jobs, name: str, action: str, backup: Backup, request: Json) -> Reading:
-    return Reading(
-        jobs.client.path, make_volume_path(name, f"backups/{action}"), {"Snapshot": backup.id, **request}, jobs.tell
-    )
+    route = make_volume_path(name, f"backups/{action}")
+    return Reading(jobs.client.path, route, {"Snapshot": backup.id, **request}, jobs.tell)
 
 
 def list_files(jobs: Jobs, name: str, backup: Backup, path: str, *, recursive: bool) -> Iterator[Json]:
@@ -117,9 +116,8 @@ class Placement:
         problems = []
         if self.differing:
             count = format_count(self.differing, "file differs from the backup and was", "files differ and were")
-            problems.append(
-                f"{count} kept ({self._format_examples('differing')}); to replace such files, {how_to_replace}"
-            )
+            examples = self._format_examples("differing")
+            problems.append(f"{count} kept ({examples}); to replace such files, {how_to_replace}")
         if self.blocked:
             count = format_count(self.blocked, "path is", "paths are")
             problems.append(

@@ -40,9 +40,8 @@ def start_maintenance(
 ) -> MaintenanceStatus:
     """Store the settings in place of earlier ones, and return the new state."""
     require_release(client, levels.MAINTENANCE, "maintenance mode")
-    state: MaintenanceStatus = client.post(
-        join_path(PATH, stack), {"Settings": settings, "User": user, "DryRun": dry_run}
-    )
+    request = {"Settings": settings, "User": user, "DryRun": dry_run}
+    state: MaintenanceStatus = client.post(join_path(PATH, stack), request)
     return state
 
 

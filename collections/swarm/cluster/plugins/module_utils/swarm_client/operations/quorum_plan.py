@@ -180,9 +180,8 @@ class Survey:
         kept = _find_kept_nodes(lost, best.get("Volumes", ()))
         removed = [node for node in lost if node["ID"] not in kept]
         hostnames = {node["ID"]: node["Hostname"] for node in removed}
-        volumes = [
-            _plan_volume(it, hostnames, best["Now"]) for it in best.get("Volumes", ()) if it["NodeID"] in hostnames
-        ]
+        lost_volumes = [it for it in best.get("Volumes", ()) if it["NodeID"] in hostnames]
+        volumes = [_plan_volume(it, hostnames, best["Now"]) for it in lost_volumes]
         staying = [node for node in best["Nodes"] if node["ID"] in self.alive and node["ID"] != best["NodeID"]]
         term, index = _read_position(best)
         age = format_age(_count_seconds_since(best["ChangedAt"], best["Now"]))
@@ -201,11 +200,8 @@ class Survey:
         lines += [f"Node {node['Hostname']} ({node['Addr']}) is lost, and is removed." for node in removed]
         lines += [*map(_describe_volume, volumes), *kept.values()]
         lines += [_describe_set(it) for it in best.get("Volumes", ()) if it.get("Mix") or it.get("Note")]
-        lines += [
-            _describe_last_backup(it)
-            for it in best.get("Volumes", ())
-            if it.get("LastTime") and it["NodeID"] not in self.alive
-        ]
+        stranded = [it for it in best.get("Volumes", ()) if it.get("LastTime") and it["NodeID"] not in self.alive]
+        lines += map(_describe_last_backup, stranded)
         lines += self._list_warnings(lost, best["Nodes"])
         lines.append(
             "Changes that only the lost managers have, and all writes after each backup, are lost. The lost hosts must "
@@ -229,19 +225,16 @@ class Survey:
         lost = [node for node in recovery["Lost"] if node["ID"] not in self.alive] if recovery else []
         present = {node["ID"] for node in nodes}
         if recovery and not recovery["Finished"]:
-            kept = _find_kept_nodes(
-                [node for node in lost if node["ID"] in present], self.managers[host].get("Volumes", ())
-            )
+            remaining = [node for node in lost if node["ID"] in present]
+            kept = _find_kept_nodes(remaining, self.managers[host].get("Volumes", ()))
+            heading = f"The recovery of {recovery['At'][:19]}Z is not finished. {host} has a quorum."
             return {
                 "action": RESUME,
                 "host": host,
-                "lost": [node["ID"] for node in lost if node["ID"] in present],
+                "lost": [node["ID"] for node in remaining],
                 "kept": kept,
                 "lost_hosts": self._find_lost_hosts([node for node in lost if node["ID"] not in kept], nodes),
-                "lines": [
-                    f"The recovery of {recovery['At'][:19]}Z is not finished. {host} has a quorum.",
-                    *kept.values(),
-                ],
+                "lines": [heading, *kept.values()],
             }
         if hosts := self._find_lost_hosts([node for node in lost if node["ID"] not in present], nodes):
             line = (

@@ -192,9 +192,8 @@ class Recovery:
                 )
         if refusals:
             recover = advise_verb(f"volume recover {lost['id']}")
-            raise ClientError(
-                "\n".join([*refusals, f"To restore the backups instead, run {recover}. Then run this again."])
-            )
+            alternative = f"To restore the backups instead, run {recover}. Then run this again."
+            raise ClientError("\n".join([*refusals, alternative]))
 
     def _find_imageless_services(self) -> dict[str, str]:
         if volumes.read_feature_level(self._client) < levels.IMAGE_COPIES:
@@ -238,16 +237,13 @@ class Recovery:
     def _plan_constraints(self, lost: Json, successor: Json) -> dict[str, list[str]]:
         """Return the new constraints of the services that name the lost node, by the services' names."""
         living, is_shared = self._list_living_nodes(), self._is_shared(lost)
-        return {
-            service["Spec"]["Name"]: wanted
-            for service in list_services(self._client)
-            if (
-                wanted := recovery_plan.rewrite_constraints(
-                    service["Spec"], lost, successor, living, is_shared=is_shared
-                )
-            )
-            != constraints_of(service["Spec"])
-        }
+        changed = {}
+        for service in list_services(self._client):
+            spec = service["Spec"]
+            wanted = recovery_plan.rewrite_constraints(spec, lost, successor, living, is_shared=is_shared)
+            if wanted != constraints_of(spec):
+                changed[spec["Name"]] = wanted
+        return changed
 
     def _lacks_handover(self, lost: Json, successor: Json) -> bool:
         lacks_labels = recovery_plan.select_inherited_labels(lost).keys() - successor["labels"].keys()
@@ -370,11 +366,8 @@ class Recovery:
     def _find_short_services(self, excused: set[str], seconds: float) -> list[Json]:
         """Return the services that still lack tasks after `seconds`. Services that end by themselves are skipped."""
         for _waited in poll(seconds, POLL):
-            lasting = [
-                service_summary(service)
-                for service in list_services(self._client, status=True)
-                if not runs_once(service) and CRON_LABEL not in labels_of(service)
-            ]
+            services = list_services(self._client, status=True)
+            lasting = [service_summary(it) for it in services if not runs_once(it) and CRON_LABEL not in labels_of(it)]
             short = [it for it in lasting if it["running"] < it["desired"] and it["name"] not in excused]
             if not short:
                 break

@@ -54,11 +54,8 @@ def _meets_constraint(node: Json, constraint: str) -> bool:
 
 def find_pinning_constraints(spec: ServiceSpec, lost: Json, living: Sequence[Json]) -> list[str]:
     """Return the constraints of a service that the lost node has met, and that no living one meets."""
-    return [
-        it
-        for it in constraints_of(spec)
-        if _meets_constraint(lost, it) and not any(_meets_constraint(node, it) for node in living)
-    ]
+    met = [it for it in constraints_of(spec) if _meets_constraint(lost, it)]
+    return [it for it in met if not any(_meets_constraint(node, it) for node in living)]
 
 
 def find_exclusions(spec: ServiceSpec, lost: Json, living: Sequence[Json]) -> list[str]:
@@ -98,9 +95,8 @@ def _list_unmanaged_data(service: Service, managed: Collection[str]) -> list[str
         if mount.get("Type") == "volume":
             is_managed = source in managed or ("{{" in source and labels_of(service).get("swarm.volumes") == "managed")
             driver = volume_options_of(mount).get("DriverConfig") or {}
-            is_elsewhere = (
-                driver.get("Name", "local") != "local" or (driver.get("Options") or {}).get("o", "bind") != "bind"
-            )
+            options = driver.get("Options") or {}
+            is_elsewhere = driver.get("Name", "local") != "local" or options.get("o", "bind") != "bind"
             found += [] if is_managed or is_elsewhere else [f"volume {source}"]
         elif mount.get("Type", "bind") == "bind" and not _OF_THE_SYSTEM.fullmatch(source):
             found.append(f"folder {source}")

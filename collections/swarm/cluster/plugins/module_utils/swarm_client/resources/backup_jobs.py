@@ -139,9 +139,8 @@ class Jobs:
 
     def plan_restore(self, name: str, request: Json) -> RestorePlan:
         """Ask what a restore would do."""
-        return parse_answer(
-            RestorePlan, self.client.post(make_volume_path(name, "restore"), {**request, "DryRun": True})
-        )
+        answer = self.client.post(make_volume_path(name, "restore"), {**request, "DryRun": True})
+        return parse_answer(RestorePlan, answer)
 
 
 @dataclass(frozen=True)

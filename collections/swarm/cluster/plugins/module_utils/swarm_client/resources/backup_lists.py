@@ -92,11 +92,9 @@ def refresh_list(jobs: Jobs, name: str) -> BackupList:
 
 def resolve_time(jobs: Jobs, name: str, term: str) -> str:
     """Return the id for a time. An id and an empty term stay as they are, because a restore resolves those."""
-    return (
-        read_list(jobs.client, name).choose_backup(term, jobs.tell).id
-        if read_time(term)
-        else backup_choice.read_id(term)
-    )
+    if read_time(term):
+        return read_list(jobs.client, name).choose_backup(term, jobs.tell).id
+    return backup_choice.read_id(term)
 
 
 def choose_together(lists: Sequence[BackupList], term: str, tell: Tell) -> dict[str, Backup]:

@@ -156,6 +156,5 @@ def remove_preview(client: Client, stack: str, timeout: float) -> list[str]:
         hosts = found["WaitsFor"]
         if set(hosts.values()) == {"down"}:
             return [f"{host} is down; it deletes its part of {stack} when it returns" for host in hosts]
-    raise ClientError(
-        f"after {timeout:g} s, {', '.join(hosts) or 'the cluster'} still has a part of {stack}; the removal continues"
-    )
+    holders = ", ".join(hosts) or "the cluster"
+    raise ClientError(f"after {timeout:g} s, {holders} still has a part of {stack}; the removal continues")

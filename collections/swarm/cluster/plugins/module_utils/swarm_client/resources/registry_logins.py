@@ -126,9 +126,8 @@ def read_docker_login(registry: str) -> Login | None:
     if helper:
         return _ask_helper(helper, registry)
     for server, entry in (config.get("auths") or {}).items():
-        if normalize_registry(server) == registry and (
-            entry.get("auth") or entry.get("identitytoken") or entry.get("password")
-        ):
+        is_for_registry = normalize_registry(server) == registry
+        if is_for_registry and (entry.get("auth") or entry.get("identitytoken") or entry.get("password")):
             return _decode_stored_login(registry, entry)
     return None
 

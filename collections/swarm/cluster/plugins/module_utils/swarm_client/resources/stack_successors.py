@@ -77,7 +77,5 @@ def describe_second_writer(new: str, old: str, source: str) -> str:
 
 def frees_claim(before: ServiceSpec, after: ServiceSpec, taker: ServiceSpec) -> bool:
     """Return whether a change of one service frees a port or a route that another one asks for."""
-    return any(
-        claim[0] != "data"
-        for claim in (_list_exclusive_claims(before) - _list_exclusive_claims(after)) & _list_exclusive_claims(taker)
-    )
+    freed = _list_exclusive_claims(before) - _list_exclusive_claims(after)
+    return any(claim[0] != "data" for claim in freed & _list_exclusive_claims(taker))

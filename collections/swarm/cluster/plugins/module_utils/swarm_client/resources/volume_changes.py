@@ -79,10 +79,8 @@ def start_removal(client: Client, name: str, *, keep_data: bool) -> None:
 
 def _read_route(client: Client, name: str, action: str = "") -> Any:
     """Read a route of the volume during a wait. The answer is empty once the volume is gone."""
-    path, remedy = (
-        make_volume_path(name, action),
-        f"the operation continues in the cluster, see {advise_verb(f'volume inspect {name}')}",
-    )
+    path = make_volume_path(name, action)
+    remedy = f"the operation continues in the cluster, see {advise_verb(f'volume inspect {name}')}"
     return read_patiently(lambda: client.find(path), remedy) or {}
 
 
@@ -99,10 +97,8 @@ def follow_move(client: Client, name: str, started: MoveInfo) -> Iterator[MoveIn
         yield volume["Move"]
     last = volume.get("LastMove", {})
     if last.get("ID") != started["ID"]:
-        raise ClientError(
-            "the move's result is unknown, because the volume has changed again",
-            remedy=f"see {advise_verb(f'volume inspect {name}')}",
-        )
+        remedy = f"see {advise_verb(f'volume inspect {name}')}"
+        raise ClientError("the move's result is unknown, because the volume has changed again", remedy=remedy)
     if error := last.get("Error"):
         raise ClientError(f"the move failed, and volume {name} stays on {last['Source']}: {error}")
 

@@ -102,9 +102,8 @@ class Consent:
                     f"cannot allow {words!r}: write KIND:SUBJECT, as the refusal prints it. The kinds are "
                     f"{', '.join(names)}."
                 )
-        return cls(
-            set(given.get("allow") or ()), frozenset(it.flag for it in KINDS.values() if given.get(it.flag)), ask
-        )
+        flags = frozenset(it.flag for it in KINDS.values() if given.get(it.flag))
+        return cls(set(given.get("allow") or ()), flags, ask)
 
     def apply(self, findings: Iterable[Finding]) -> list[Finding]:
         """Return the findings with the allowed ones marked. It asks only while a yes can lead to a change."""

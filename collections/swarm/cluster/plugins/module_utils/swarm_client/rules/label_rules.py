@@ -154,9 +154,8 @@ class LabelTable:
         plausible = [it for it in plausible if _can_be_typo(letters, it.name)]
         for slips in (0, 1, 2):
             for known in plausible:
-                if (slips < 2 or _is_in_same_group(name, known.name)) and _is_within_distance(
-                    slips, letters, known.letters
-                ):
+                is_eligible = slips < 2 or _is_in_same_group(name, known.name)
+                if is_eligible and _is_within_distance(slips, letters, known.letters):
                     return known.name
         return ""
 

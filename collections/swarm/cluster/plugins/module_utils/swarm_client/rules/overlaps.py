@@ -80,12 +80,10 @@ def predict_ingress_subnet(used: Sequence[Use], pools: Sequence[str], size: int)
 
     It disregards the widest routes first if they leave no room."""
     vital = [to_span(use["subnet"]) for use in used if use["kind"] in VITAL]
-    routes = sorted(
-        (_parse_subnet(use["subnet"]) for use in used if use["kind"] not in VITAL), key=lambda one: one.prefixlen
-    )
-    valid_pools = [
-        _parse_subnet(pool) for pool in pools or DEFAULT_POOL if _is_ipv4(pool)
-    ]  # the agent reports the others
+    routes = [_parse_subnet(use["subnet"]) for use in used if use["kind"] not in VITAL]
+    routes.sort(key=lambda one: one.prefixlen)
+    # The agent reports the other pools.
+    valid_pools = [_parse_subnet(pool) for pool in pools or DEFAULT_POOL if _is_ipv4(pool)]
     size = size if pools and 0 < size <= 32 else DEFAULT_SUBNET_SIZE
     found = find_free_subnet(valid_pools, size, vital, [to_span(str(route)) for route in routes])
     return _parse_subnet(found) if found else None

@@ -146,11 +146,6 @@ def render_files(address: str, link: str, usage: str) -> dict[str, str]:
     parts = [part for part in ("vrrp", "checkers", "bfd") if f"--{part}_pid" in usage]
     pid_files = " ".join(f"--{part}_pid /run/swarm-address/{part}.pid" for part in parts)
     group, number = derive_multicast_group(address), _derive_identity(address)[1]
-    return {
-        CHECK_FILE: _CHECK,
-        CONFIG_FILE: _CONFIG.format(
-            address=address, link=link, group=group, number=number, check=CHECK_FILE, label=LABEL
-        ),
-        UNIT_FILE: _UNIT.format(address=address, program=PROGRAM, config=CONFIG_FILE, pid_files=pid_files, label=LABEL),
-        ADDRESS_FILE: f"{address}\n",
-    }
+    config = _CONFIG.format(address=address, link=link, group=group, number=number, check=CHECK_FILE, label=LABEL)
+    unit = _UNIT.format(address=address, program=PROGRAM, config=CONFIG_FILE, pid_files=pid_files, label=LABEL)
+    return {CHECK_FILE: _CHECK, CONFIG_FILE: config, UNIT_FILE: unit, ADDRESS_FILE: f"{address}\n"}

@@ -46,9 +46,8 @@ def find_free_subnet(
 
     if found := search_without_routes(0):
         return found
-    return search_without_routes(
-        bisect.bisect_left(range(len(routes)), True, key=lambda count: bool(search_without_routes(count)))
-    )
+    disregarded = bisect.bisect_left(range(len(routes)), True, key=lambda count: bool(search_without_routes(count)))
+    return search_without_routes(disregarded)
 
 
 def _search_pools(pools: Sequence[ipaddress.IPv4Network], size: int, taken: Sequence[Span]) -> str | None:

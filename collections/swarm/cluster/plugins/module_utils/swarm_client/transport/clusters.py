@@ -48,9 +48,8 @@ def load_cluster(name: str) -> Cluster:
 
 def list_names() -> list[str]:
     """Return the names of all clusters, also of unfinished ones."""
-    found = (
-        folder.name for folder in find_config_folder().glob("clusters/*") if os.path.lexists(folder / "inventory.yml")
-    )
+    folders = find_config_folder().glob("clusters/*")
+    found = (folder.name for folder in folders if os.path.lexists(folder / "inventory.yml"))
     return sorted(filter(_NAME.fullmatch, found))
 
 

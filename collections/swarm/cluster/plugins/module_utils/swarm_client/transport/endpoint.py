@@ -29,9 +29,8 @@ class Endpoint:
 
     def list_docker_options(self) -> list[str]:
         """Return the options that point the docker CLI here."""
-        tls = [
-            f"{option}={self.find_tls_file(name)}" for option, name in _TLS_FILES.items() if self.find_tls_file(name)
-        ]
+        paths = {option: self.find_tls_file(name) for option, name in _TLS_FILES.items()}
+        tls = [f"{option}={path}" for option, path in paths.items() if path]
         return [f"--host={self.url}", *(["--tlsverify" if self.verify else "--tls", *tls] if self.certificates else [])]
 
 

@@ -79,11 +79,9 @@ class Manager:
 
     def list_docker_options(self) -> list[str]:
         """Return the options that point the docker CLI here."""
-        return (
-            self.endpoint.list_docker_options()
-            if self.endpoint.url.startswith("tcp://")
-            else [f"--host=unix://{self.socket}"]
-        )
+        if self.endpoint.url.startswith("tcp://"):
+            return self.endpoint.list_docker_options()
+        return [f"--host=unix://{self.socket}"]
 
     def reach(self, *ssh_options: str, any_host: bool = False) -> None:
         """Connect to the first manager that works.
@@ -120,9 +118,8 @@ class Manager:
                     self.skipped.append(f"cannot use {endpoint.url}: {failure}")
             if not any(self._try_fallback(it, ssh_options, any_host) for it in without_engine[-1:] + electing[-1:]):
                 knows_how = self.target.cluster or electing or self.uses_key
-                raise ClientError(
-                    "\n".join([*self.skipped, *([] if knows_how else [HOW_WITH_KEY if KEY in os.environ else HOW])])
-                )
+                advice = [] if knows_how else [HOW_WITH_KEY if KEY in os.environ else HOW]
+                raise ClientError("\n".join([*self.skipped, *advice]))
         finally:
             self._is_reaching = False
 
@@ -175,9 +172,8 @@ class Manager:
             self._tunnel = self._way.enter_context(tunnel.open(PATIENCE))
             os.symlink(tunnel.path, self.socket)
         else:  # Python's TLS cannot end one direction of a stream
-            self._way.callback(
-                Relay(self.socket, ["docker", *endpoint.list_docker_options(), "system", "dial-stdio"]).close
-            )
+            dial = ["docker", *endpoint.list_docker_options(), "system", "dial-stdio"]
+            self._way.callback(Relay(self.socket, dial).close)
 
     def _connect(self) -> http.client.HTTPConnection:
         if not self.endpoint.url.startswith(("unix://", "ssh://")):

@@ -142,19 +142,15 @@ class Tunnel:
             session = self._session = [*self._ssh, *control, *_SESSION, *self._login]
             if control:
                 self.path = f"{folder}/f"
-                self._master = stack.enter_context(
-                    self._open_login(control[1], errors, "-L", f"{self.path}:{self.remote}")
-                )
+                forwarding = f"{self.path}:{self.remote}"
+                self._master = stack.enter_context(self._open_login(control[1], errors, "-L", forwarding))
             if not control or not self._is_answering(timeout):
                 self.path = f"{folder}/r"
                 dial = [*self.docker, "system", "dial-stdio"]
                 relay = stack.enter_context(contextlib.closing(Relay(self.path, self.wrap_command(dial), errors)))
                 _clear_errors(errors)
-                if (
-                    not (works := self._is_answering(timeout))
-                    and self._sudo
-                    and "permission denied" in _read_errors(errors)
-                ):
+                works = self._is_answering(timeout)
+                if not works and self._sudo and "permission denied" in _read_errors(errors):
                     self._needs_sudo = True
                     relay.command = self.wrap_command(dial)
                     works = self._is_answering(timeout)
@@ -224,9 +220,8 @@ class KeyTunnel(Tunnel):
                 self._master = logins.enter_context(self._open_login(first, errors))
             except ClientError as error:
                 raise ClientError(self._explain_failure(error.reason)) from None
-            stack.enter_context(
-                contextlib.closing(Relay(self.path, self._make_session_command(first), errors, add_login))
-            )
+            relay = Relay(self.path, self._make_session_command(first), errors, add_login)
+            stack.enter_context(contextlib.closing(relay))
             _clear_errors(errors)
             if not self._is_answering(timeout):
                 raise ClientError(_read_errors(errors) or "its agent does not answer")

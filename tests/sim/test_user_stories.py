@@ -326,3 +326,14 @@ def test_status_reports_an_interrupted_deployment_that_has_only_brought_a_servic
     killed = Fault(Strike.KILL, 2, writes=True, late=True)
     *_, release = check(Project(proxy=True), Deploy(), RemoveWeb(), Redeploy(fault=killed))
     assert release.struck.endswith("/services/create")
+
+
+def test_a_baseline_without_a_good_answer_is_not_handed_on():
+    steps = Deploy(flaw=Flaw.PORT), Deploy(flaw=Flaw.WORKER), Deploy(flaw=Flaw.PORT)
+    *_, last = check(Project(proxy=True, worker=True, visitors=True), *steps)
+    assert last.code == 1
+
+
+def test_a_proxy_of_a_failed_first_release_gets_new_tasks_when_its_backend_is_back():
+    *_, repair = check(Project(proxy=True), Deploy(flaw=Flaw.CRASH), RemoveWeb(), Deploy())
+    assert "new address" in repair.text

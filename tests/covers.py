@@ -111,7 +111,8 @@ ROWS = (
     ),
     ("*postgres* L/deploy/checks/databases.py S/cluster/placeholders.py S/project/cp*", "postgres_upgrade"),
     (
-        "*/rollback.py L/deploy/kept.py L/deploy/returning.py L/deploy/retreat.py A/manager/history.py",
+        "*/rollback.py L/deploy/kept.py L/deploy/returning.py L/deploy/retreat.py A/manager/history.py "
+        "A/manager/leftovers.py",
         "project_verbs merged_folders",
     ),
     ("L/deploy/returning.py L/deploy/retreat.py", "whole_release"),

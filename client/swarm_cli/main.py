@@ -110,7 +110,7 @@ def _cause(error: ClientError) -> str:
 
 def _remind(options: argparse.Namespace, output: Output, message: str) -> None:
     """Typed as it is shown, advice would act on the folder's stack or on the default cluster."""
-    names_stacks = all(" -p " in command for command in re.findall("`swarm [^`]*", message))
+    names_stacks = all(" -p " in command for command in re.findall(r"`swarm\s[^`]*", message))
     chosen = {"--cluster": options.cluster, "-p": None if names_stacks else options.project_name}
     chosen["--preview"] = None if "preview" in message else options.preview
     if given := " ".join(f"{flag} {value}" for flag, value in chosen.items() if value):

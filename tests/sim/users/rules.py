@@ -235,7 +235,7 @@ class StackRules:
         if entry is not None and entry.result == "succeeded":
             self._good[entry.number] = self._home = after.declared
             self._pages, self._has_failed = after.pages, False
-            self._has_warned = bool(re.search("check that .* works: ", act.result.text))
+            self._has_warned = bool(re.search("check that .* works: |cannot confirm that the site", act.result.text))
         elif entry is not None:
             self._has_failed = True
             if self._home is not None and "went forward again" in act.result.error and "/" in after.pages:

@@ -37,7 +37,8 @@ def return_on_failure(
             lines = _return_release(deployment, release, rollout, lock, recorder, error)
         except ClientError as refusal:
             recorder.is_whole = False
-            lines = [str(error), f"cannot roll back the release: {refusal}", REPAIR]
+            advice = REPAIR if any(entry.kept for entry in release.state.history) else CORRECT
+            lines = [str(error), f"cannot roll back the release: {refusal}", advice]
         with contextlib.suppress(ClientError):  # the first error matters
             lines += describe_running_jobs(deployment.client, release.state.stack)
             lines += folder_reading.describe_folder_versions(deployment.client, deployment.desired, release.state)

@@ -28,7 +28,7 @@ def has_old_address(state: State, service: Service, backends: Iterable[str]) -> 
 
     def is_recreated(short: str) -> bool:
         if (backend := state.find_service(short)) is None:
-            return bool(history.list_since_success(state.history)) or state.to_full_name(short) in state.departed
+            return bool(later) or state.to_full_name(short) in state.departed
         return bool(later) and backend["CreatedAt"] > max(later[0], min(starts))
 
     return bool(starts) and may_restart(state, service) and any(map(is_recreated, backends))

@@ -130,7 +130,8 @@ class StackRules:
             require(after.runs(wanted), 1, "exit code 0, but the wanted version does not run", after.running)
             if is_whole:
                 require(after.declared == wanted, 1, "exit code 0, but other services remain", after.declared)
-                if version.is_good and act.is_undisturbed:
+                is_starting = Flaw.SLOW in version.flaws and not self._project.healthcheck
+                if version.is_good and act.is_undisturbed and not is_starting:
                     require("/" in after.pages, 1, "exit code 0 for a good release, but its site is down")
             if not is_excepted:  # nobody need have seen what the other services have broken
                 self._judge_pages(act)
@@ -149,7 +150,7 @@ class StackRules:
         if is_whole and act.new_entry is not None:
             self._is_first_open = act.new_entry.result != "succeeded" and not self._good
         self._note_ending(act)
-        self._note_unjudged(act, wanted)
+        self._note_unjudged(act, self._unjudged if is_whole else wanted)
         # The last good version of the other services is an earlier one.
         if is_excepted and act.new_entry is not None and act.new_entry.result == "succeeded":
             own = {name: code for name, code in after.declared.items() if name not in self._unjudged}
@@ -157,12 +158,19 @@ class StackRules:
             self._pages = pages
 
     def _note_unjudged(self, act, wanted):
-        left = act.after.declared
-        if act.result.code == 0 or (act.new_entry is not None and act.new_entry.result == "succeeded"):
+        """Follow the services that an unfinished command has changed. The code of a removed one is None."""
+        entry, before, after = act.new_entry, act.before.declared, act.after.declared
+        if entry is None:
+            return
+        if entry.result == "succeeded":
             self._unjudged = {name: code for name, code in self._unjudged.items() if name not in wanted}
-        elif act.result.code == KILLED and self._good and act.new_entry is not None:
-            self._unjudged |= {name: code for name, code in left.items() if code != act.before.declared.get(name)}
-        elif act.new_entry is not None:
+        elif self._good and "went forward again" not in act.result.error:
+            good = self._good[max(self._good)]
+            changed = {name for name in before | after if before.get(name) != after.get(name)}
+            left = {name for name in changed | self._unjudged.keys() if after.get(name) != good.get(name)}
+            created = changed - before.keys() if act.result.code == KILLED else set()
+            self._unjudged = {name: after.get(name) for name in left | created}
+        else:
             self._unjudged = {}
 
     def _judge_pages(self, act):
@@ -217,7 +225,7 @@ class StackRules:
             require("/" in after.pages, 3, "a failed rollback has left the site down")
         self._note_ending(act)
         if entry is not None:
-            self._unjudged = {}
+            self._note_unjudged(act, self._unjudged)
             is_meant = entry.result != "failed" or number is None  # else the user may want to undo it
             if entry.result != "succeeded" and is_meant and entry.restores != max(self._good, default=0):
                 self._unfinished_target = entry.restores

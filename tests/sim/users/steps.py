@@ -126,7 +126,8 @@ class Deploy(Command):
         proxy = user.cluster.view.by_name(Service, f"{STACK}_front")
         has_new_proxy = "front" in wanted and (wanted["front"] != declared.get("front") or is_being_checked(proxy))
         is_unclear = user.project.proxy and (has_new_proxy or not user.project.healthcheck)
-        return is_unclear and Flaw.PORT in user.version.flaws
+        web = find_web(declared | wanted)
+        return is_unclear and any(Flaw.PORT in it.version.flaws for it in (user, web) if it)
 
 
 @step

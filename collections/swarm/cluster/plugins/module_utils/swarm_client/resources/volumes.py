@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from ..api.answers import Json
 from ..api.client import Client
-from ..api.errors import ClientError
+from ..api.errors import ApiError, ClientError, Kind
 from ..api.schema import BackupHealth, Backups, DataWarning, LevelReport, VolumeInfo
 from ..rules import levels
 from ..rules.remedies import Action
@@ -28,8 +28,13 @@ def make_volume_path(name: str, action: str = "") -> str:
 
 def read_feature_level(client: Client) -> int:
     """Return the cluster's feature level; 0 if its agents know of none."""
-    found: LevelReport | None = client.find("/swarm-agent/v1/level")
-    return found["Cluster"] if found else 0
+    try:
+        found: LevelReport = client.get("/swarm-agent/v1/level")
+    except ApiError as error:
+        if error.kind != Kind.UNKNOWN_ROUTE:  # a wrong 0 would turn off the history and all checks
+            raise
+        return 0
+    return found["Cluster"]
 
 
 def require_release(client: Client, level: int, subject: str, alternative: str = "") -> None:

@@ -6,6 +6,7 @@ from dataclasses import replace
 import pytest
 
 from swarm_client.api.errors import ClientError
+from swarm_client.deploy import failure
 from swarm_client.deploy.rollout.site import SiteCheck
 from tests.sim.users import programs, user
 from tests.sim.users.project import Flaw, Project, Version
@@ -337,3 +338,22 @@ def test_a_baseline_without_a_good_answer_is_not_handed_on():
 def test_a_proxy_of_a_failed_first_release_gets_new_tasks_when_its_backend_is_back():
     *_, repair = check(Project(proxy=True), Deploy(flaw=Flaw.CRASH), RemoveWeb(), Deploy())
     assert "new address" in repair.text
+
+
+def test_status_reports_a_failed_release_after_the_stack_was_down():
+    *_, release = check(Project(), Deploy(), Down(), Deploy(flaw=Flaw.ERRORS))
+    assert release.code == 1
+
+
+def test_a_refused_question_for_the_level_does_not_make_the_cluster_old():
+    _, release = check(Project(key=True), Deploy(), Deploy(flaw=Flaw.ERRORS, fault=Fault(Strike.NOT_FOUND, 9)))
+    assert release.struck.endswith("/level") and release.code == 1
+
+
+def test_ctrl_c_after_a_return_does_not_hide_that_the_site_is_down(monkeypatch):
+    def interrupt(*_arguments):
+        raise KeyboardInterrupt
+
+    monkeypatch.setattr(failure.folder_reading, "describe_folder_versions", interrupt)
+    _, release = check(Project(migration=True), Deploy(), Deploy(flaw=Flaw.DROP_AND_CRASH))
+    assert release.code == 130

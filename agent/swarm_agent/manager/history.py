@@ -44,6 +44,7 @@ from swarm_agent.model.times import parse_rfc3339
 from swarm_agent.model.volume.project_folders import images_of
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
+from swarm_client.rules.partial_commits import ONLY
 from swarm_client.rules.words import to_one_line
 
 from .control import levels
@@ -72,11 +73,18 @@ def services_of(view: Reader, stack: str) -> list[Service]:
     ]
 
 
+def list_since_removal(view: Reader, stack: str) -> list[Deployment]:
+    """Return the entries since the whole stack was last taken down, without removals, oldest first."""
+    entries = of_stack(view, stack)
+    removals = [it for it in entries if it.result is DeploymentResult.REMOVED]
+    last = max((it.number for it in removals if ONLY not in it.commit), default=0)
+    return [it for it in entries if it.number > last and it.result is not DeploymentResult.REMOVED]
+
+
 def list_releases(view: Reader, stack: str) -> list[Deployment]:
     """Return the entries that may settle a stack, oldest first. The removal of a stuck job does not, nor does the
     deployment of some services while an unfinished release has left others."""
-    releases = (entry for entry in of_stack(view, stack) if entry.result is not DeploymentResult.REMOVED)
-    return [entry for entry in releases if entry.aftermath is not Aftermath.MIXED]
+    return [entry for entry in list_since_removal(view, stack) if entry.aftermath is not Aftermath.MIXED]
 
 
 def list_unsettled(view: Reader, stack: str) -> list[Deployment]:
@@ -281,7 +289,7 @@ def finish(
     if result is DeploymentResult.RUNNING:
         raise BadRequest("running is not a valid final result of a deployment")
     whole = whole and result not in RESTORABLE and levels.current(tx) >= V0_9
-    is_possible = result in RESTORABLE if aftermath is Aftermath.MIXED else result is DeploymentResult.FAILED
+    is_possible = result in RESTORABLE if aftermath is Aftermath.MIXED else result in UNFINISHED
     aftermath = aftermath if is_possible and levels.current(tx) >= V0_10 else None
     ended = replace(find_running(tx, id_), result=result, whole=whole, aftermath=aftermath)
     ended = replace(ended, baseline=_hand_on_baseline(ended), site=None)

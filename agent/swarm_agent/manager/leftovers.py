@@ -6,7 +6,7 @@ import itertools
 
 from swarm_agent.model.levels import V0_10
 from swarm_agent.model.service.extensions import follows_compose
-from swarm_agent.model.stack.deployments import Aftermath, Deployment, DeploymentResult, KeptService
+from swarm_agent.model.stack.deployments import Aftermath, Deployment, KeptService
 from swarm_agent.model.times import parse_rfc3339
 from swarm_agent.store.view import Reader
 from swarm_client.rules.partial_commits import ONLY, has_deployed
@@ -27,9 +27,8 @@ def list_changed_services(view: Reader, good: Deployment, attempt: Deployment) -
 def find_leftovers(view: Reader, ended: Deployment) -> dict[str, KeptService | None] | None:
     """Return the last good version, if any, of each service that a successful deployment has left unfinished.
     None means that the stack is settled."""
-    before = [it for it in history.of_stack(view, ended.stack) if it.number < ended.number]
-    releases = (it for it in reversed(before) if it.result is not DeploymentResult.REMOVED)
-    attempts = list(itertools.takewhile(lambda it: it.result in history.UNFINISHED or it.aftermath, releases))
+    before = [it for it in history.list_since_removal(view, ended.stack) if it.number < ended.number]
+    attempts = list(itertools.takewhile(lambda it: it.result in history.UNFINISHED or it.aftermath, reversed(before)))
     if ONLY not in ended.commit or ended.restores or not attempts or levels.current(view) < V0_10:
         return None
     if not any(it.kept and it.aftermath is not Aftermath.MIXED for it in before):  # some services may not exist yet

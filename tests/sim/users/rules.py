@@ -148,7 +148,9 @@ class StackRules:
             self._require_migration_named(result.error, "the error")
         self._was_calm = False
         if is_whole and act.new_entry is not None:
-            self._is_first_open = act.new_entry.result != "succeeded" and not self._good
+            self._is_first_open = act.new_entry.result != "succeeded" and (
+                self._is_first_open or not act.before.declared
+            )
         self._note_ending(act)
         self._note_unjudged(act, self._unjudged if is_whole else wanted)
         # The last good version of the other services is an earlier one.
@@ -164,7 +166,7 @@ class StackRules:
             return
         if entry.result == "succeeded":
             self._unjudged = {name: code for name, code in self._unjudged.items() if name not in wanted}
-        elif self._good and "went forward again" not in act.result.error:
+        elif self._good and before and not self._is_first_open and "went forward again" not in act.result.error:
             good = self._good[max(self._good)]
             changed = {name for name in before | after if before.get(name) != after.get(name)}
             left = {name for name in changed | self._unjudged.keys() if after.get(name) != good.get(name)}
@@ -189,6 +191,9 @@ class StackRules:
             return
         if home not in self._good.values():  # the history cannot restore a version that a release has gone forward to
             home = act.before.declared
+        has_migrated = not version.flaws & {Flaw.MIGRATION, Flaw.LOCK} and not LACKS_MIGRATION.search(act.result.error)
+        if not self._project.healthcheck and "may not work yet" in act.result.error:
+            return  # a wrong port behind a proxy looks like a slow start
         if can_serve(home, after.schema) or "/" not in self._pages:
             is_forward = is_worse(home, after) and "forward again" in act.result.error
             require(after.declared == home or is_forward, 3, "a failed release has not gone back", after.declared)
@@ -201,7 +206,7 @@ class StackRules:
                     longest = LONGEST_OUTAGE + count_start_seconds(after) + waited
                     require(act.outage <= longest, 7, "a broken release served for long", f"{act.outage:.0f} s")
         # A release whose own migration does not complete never starts, so there is nothing to go forward to.
-        elif can_serve(proxy | wanted, after.schema) and not version.flaws & {Flaw.MIGRATION, Flaw.LOCK}:
+        elif can_serve(proxy | wanted, after.schema) and has_migrated:
             require("/" in after.pages, 3, "going back has taken down a site that the release could serve")
             require("forward again" in act.result.error, 3, "the error does not say that it went forward again")
 
@@ -225,6 +230,7 @@ class StackRules:
             require("/" in after.pages, 3, "a failed rollback has left the site down")
         self._note_ending(act)
         if entry is not None:
+            self._is_first_open = self._is_first_open and entry.result != "succeeded"
             self._note_unjudged(act, self._unjudged)
             is_meant = entry.result != "failed" or number is None  # else the user may want to undo it
             if entry.result != "succeeded" and is_meant and entry.restores != max(self._good, default=0):
@@ -246,7 +252,7 @@ class StackRules:
             self._has_warned = bool(re.search("check that .* works: |cannot confirm that the site", act.result.text))
         elif entry is not None:
             self._has_failed = True
-            if self._home is not None and "went forward again" in act.result.error and "/" in after.pages:
+            if self._home is not None and "went forward again" in act.result.error:
                 self._home, self._pages = after.declared, after.pages
             elif self._home is not None and not can_serve(self._home, after.schema):
                 self._pages &= {"/"}
@@ -255,9 +261,10 @@ class StackRules:
         if act.after.declared != act.before.declared or act.new_entry is not None:
             self._home, self._pages, self._has_failed = None, frozenset(), False
             self._unfinished_target, self._unjudged = 0, {}
+        if not act.after.declared:
+            self._is_first_open = False
         if not act.after.entries:
             self._good.clear()
-            self._is_first_open = False
 
     def note_outage(self):
         """The site has failed for a cause that is no release. Such failures are the old version's, and may excuse."""

@@ -357,3 +357,9 @@ def test_ctrl_c_after_a_return_does_not_hide_that_the_site_is_down(monkeypatch):
     monkeypatch.setattr(failure.folder_reading, "describe_folder_versions", interrupt)
     _, release = check(Project(migration=True), Deploy(), Deploy(flaw=Flaw.DROP_AND_CRASH))
     assert release.code == 130
+
+
+def test_the_site_is_judged_only_when_an_updated_successor_has_its_route():
+    unfinished = Deploy(flaw=Flaw.CRASH, renames="web", fault=Fault(Strike.KILL, 5, writes=True, late=True))
+    _, first, repair = check(Project(migration=True, visitors=True), Deploy(), unfinished, Deploy(flaw=Flaw.DROP))
+    assert first.struck and "~ service shop_web2" in repair.text and repair.code == 0

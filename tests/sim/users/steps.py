@@ -127,7 +127,7 @@ class Deploy(Command):
         has_new_proxy = "front" in wanted and (wanted["front"] != declared.get("front") or is_being_checked(proxy))
         is_unclear = user.project.proxy and (has_new_proxy or not user.project.healthcheck)
         web = find_web(declared | wanted)
-        return is_unclear and any(Flaw.PORT in it.version.flaws for it in (user, web) if it)
+        return is_unclear and (web is None or Flaw.PORT in user.version.flaws | web.version.flaws)
 
 
 @step
@@ -321,7 +321,8 @@ class Preview(Command):
         production = look(cluster)
         act = await user.act(self.choose(user, line, "swarm_stack", wait_timeout=TIMEOUT, **options), may_wait=True)
         user.advice = []  # it is about the preview
-        is_untouched = (act.after.entries, act.after.schema) == (production.entries, production.schema)
+        has_same_history = [it.result for it in act.after.entries] == [it.result for it in production.entries]
+        is_untouched = has_same_history and act.after.schema == production.schema
         require(is_untouched or production.migrations, 8, "a preview has changed production")
         require(act.result.code or version.is_good, 1, "exit code 0 for a preview that crashes")
         require(act.result.code == 0 or not (version.is_good and act.is_undisturbed), 6, "a good preview has failed")

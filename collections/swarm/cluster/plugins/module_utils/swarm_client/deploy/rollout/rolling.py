@@ -205,6 +205,9 @@ class Rollout:
         servers = [it for short, it in self.statuses.items() if short not in (*last, *self._plan.smoke_tests)]
         if not self.site or any(it.state not in (LIVE, UP, READY) or it.answers_badly for it in servers):
             return {}
+        takers = (self.services.get(short) for short, change in self._due.items() if change.shares_routes)
+        if any(answer_check_of(it).get("State") == "checking" for it in takers):  # their predecessors still serve
+            return {}
         status = self.site.read_status()
         if status.state == READY and not status.evidence:  # the stack has no routes
             return {}

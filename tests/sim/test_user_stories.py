@@ -363,3 +363,13 @@ def test_the_site_is_judged_only_when_an_updated_successor_has_its_route():
     unfinished = Deploy(flaw=Flaw.CRASH, renames="web", fault=Fault(Strike.KILL, 5, writes=True, late=True))
     _, first, repair = check(Project(migration=True, visitors=True), Deploy(), unfinished, Deploy(flaw=Flaw.DROP))
     assert first.struck and "~ service shop_web2" in repair.text and repair.code == 0
+
+
+def test_a_return_does_not_wait_for_a_service_that_was_taken_down():
+    *_, release = check(Project(proxy=True), Deploy(), RemoveWeb(), Deploy(flaw=Flaw.CRASH, renames="web"))
+    assert release.code == 1
+
+
+def test_a_failed_release_after_down_is_no_way_back():
+    *_, release = check(Project(proxy=True), Deploy(), Down(), Deploy(flaw=Flaw.OLD_NAME), Deploy(flaw=Flaw.CRASH))
+    assert "Rolling back" not in release.text

@@ -195,7 +195,8 @@ class StackRules:
         if not self._project.healthcheck and "may not work yet" in act.result.error:
             return  # a wrong port behind a proxy looks like a slow start
         if can_serve(home, after.schema) or "/" not in self._pages:
-            is_forward = is_worse(home, after) and "forward again" in act.result.error
+            has_failed_before = home not in self._good.values() and act.before.pages < set(PAGES)
+            is_forward = (is_worse(home, after) or has_failed_before) and "forward again" in act.result.error
             require(after.declared == home or is_forward, 3, "a failed release has not gone back", after.declared)
             if not has_stuck_migration(after) and not is_forward:
                 require(self._pages <= after.pages, 3, "the site does not work after the return")
@@ -221,9 +222,10 @@ class StackRules:
         entry, is_retry = act.new_entry, bool(self._unfinished_target) and number is None
         if is_retry and entry is not None:
             require(entry.restores == self._unfinished_target, 2, "the retry of a rollback has another target")
-        is_repair = self._has_failed and number is None and not is_retry
+        follows_rollback = any(it.restores not in (0, max(self._good, default=0)) for it in act.before.entries[-1:])
+        is_repair = self._has_failed and number is None and not follows_rollback
         is_repair = is_repair and act.is_undisturbed and "--allow" not in result.error
-        if is_repair and last_good and not is_worse(last_good, after):
+        if is_repair and last_good and not is_worse(last_good, after) and not is_worse(last_good, act.before):
             has_returned = result.code == 0 and after.declared == last_good
             require(has_returned, 2, "a rollback has not given the last good version", after.declared)
         if result.code and number is None and act.is_undisturbed and "/" in act.before.pages:
@@ -239,7 +241,7 @@ class StackRules:
     def may_refuse_rollback(self, act, number):
         """Return whether going back is worse, as when the version needs a dropped column: data is never undone."""
         target = self._good.get(number or self._unfinished_target or max(self._good, default=0))
-        return target is not None and is_worse(target, act.after)
+        return target is not None and (is_worse(target, act.after) or is_worse(target, act.before))
 
     def _note_ending(self, act):
         """A command that has left no entry has changed nothing, and the cluster cannot know that it has failed."""

@@ -83,7 +83,9 @@ class FailedRelease:
         """Plan the return; None if no version ran before. Raises ClientError."""
         client, state = access.client, read_deployed(access, self.before.stack)
         good = next((entry for entry in reversed(state.history) if entry.kept), None)
-        if good is None or not self.before.services:
+        last = history.find_last_success(self.before.history)
+        is_first = last.result == "removed" and not last.is_partial and history.list_since_success(self.before.history)
+        if good is None or not self.before.services or is_first:
             return None
         kept = as_deployed(client, state, good)
         former, untouched = self._choose_former_services(kept, state)

@@ -1,7 +1,7 @@
 """Plans the return to a kept deployment. No I/O.
 
 Each service gets its old spec, with three exceptions. What runs once, such as a migration, is left alone. A service
-stays with its data. And no service waits for a job, because that job will not run.
+stays with its data. And no service waits for a job or a removed service, because neither will run.
 """
 
 from __future__ import annotations
@@ -107,7 +107,8 @@ def plan_rollback(state: State, kept: dict[str, KeptService], spared: Collection
     for short, spec in specs.items():
         _order_files(spec, state.find_spec(short), state, plan)
     skipped = set(map(state.to_short_name, once))
-    declared = {short: it for short in specs if (it := _plan_change(short, specs, skipped, state, plan))}
+    unawaited = skipped | set(map(state.to_short_name, state.departed.keys() - kept.keys()))
+    declared = {short: it for short in specs if (it := _plan_change(short, specs, unawaited, state, plan))}
     plan.needs = order_services(order_dependencies(specs), declared)
     newer = {name: it for name, it in state.services.items() if name not in kept and name not in left}
     add_services([declared[short] for short in plan.needs if short in declared], newer, Options(prune=True), plan)

@@ -373,3 +373,9 @@ def test_a_return_does_not_wait_for_a_service_that_was_taken_down():
 def test_a_failed_release_after_down_is_no_way_back():
     *_, release = check(Project(proxy=True), Deploy(), Down(), Deploy(flaw=Flaw.OLD_NAME), Deploy(flaw=Flaw.CRASH))
     assert "Rolling back" not in release.text
+
+
+def test_a_service_that_the_user_has_taken_down_is_no_leftover_of_a_release():
+    killed = Deploy(only="worker", fault=Fault(Strike.KILL, 30))
+    *_, release = check(Project(worker=True), Deploy(), RemoveWeb(), killed, Repeat(), Deploy(flaw=Flaw.WORKER))
+    assert "removed again (their volumes stay): shop_web" in release.error

@@ -6,7 +6,7 @@ import itertools
 
 from swarm_agent.model.levels import V0_10
 from swarm_agent.model.service.extensions import follows_compose
-from swarm_agent.model.stack.deployments import Aftermath, Deployment, KeptService
+from swarm_agent.model.stack.deployments import Aftermath, Deployment, DeploymentResult, KeptService
 from swarm_agent.model.times import parse_rfc3339
 from swarm_agent.store.view import Reader
 from swarm_client.rules.partial_commits import ONLY, has_deployed
@@ -21,6 +21,9 @@ def list_changed_services(view: Reader, good: Deployment, attempt: Deployment) -
     now = {it.spec.name: it.spec for it in services}
     created = {it.spec.name for it in services if parse_rfc3339(it.created_at) > parse_rfc3339(attempt.created_at)}
     names = {name for name, spec in (then | now).items() if follows_compose(spec.labels)}
+    later = [it for it in history.of_stack(view, good.stack) if it.number > good.number]
+    for removal in (it for it in later if it.result is DeploymentResult.REMOVED):  # the user has taken these down
+        names = {it for it in names if it in now or not has_deployed(removal.commit, it.removeprefix(f"{good.stack}_"))}
     return sorted(name for name in names if name in created or then.get(name) != now.get(name))
 
 

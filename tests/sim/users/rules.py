@@ -124,6 +124,7 @@ class StackRules:
         """`wanted`: the services that the command is to deploy. `is_whole`: they are all of the project."""
         result, after = act.result, act.after
         require("--allow" not in result.error, 8, "a harmless deployment needs consent")
+        is_homeless = self._home is None
         is_excepted = not is_whole and self._unjudged.keys() - wanted.keys()
         home, pages = self._good.get(max(self._good, default=0)), self._pages
         if result.code == 0:
@@ -153,11 +154,17 @@ class StackRules:
             )
         self._note_ending(act)
         self._note_unjudged(act, self._unjudged if is_whole else wanted)
+        if not is_whole and is_homeless and self._has_resumed(act):  # nobody knows who has removed a service
+            self._home = None
         # The last good version of the other services is an earlier one.
-        if is_excepted and act.new_entry is not None and act.new_entry.result == "succeeded":
+        elif is_excepted and act.new_entry is not None and act.new_entry.result == "succeeded":
             own = {name: code for name, code in after.declared.items() if name not in self._unjudged}
             self._home = self._good[act.new_entry.number] = own | {it: home[it] for it in self._unjudged if it in home}
             self._pages = pages
+
+    @staticmethod
+    def _has_resumed(act):
+        return any(it.result in ("running", "interrupted", "failed") or it.aftermath for it in act.before.entries[-1:])
 
     def _note_unjudged(self, act, wanted):
         """Follow the services that an unfinished command has changed. The code of a removed one is None."""

@@ -97,10 +97,10 @@ class PlayingClient(LeaderClient):
         super().__init__(cluster.store)
         self.cluster = cluster
 
-    def find(self, path, **query):
+    def get(self, path, **query):
         if path == f"{V1}/level":  # a host answers it, and the bench has none
             return {"Cluster": levels.current(self.cluster.store.view())}
-        return super().find(path, **query)
+        return super().get(path, **query)
 
     async def answer(self, method, target, payload):
         for _ in range(3):

@@ -261,7 +261,7 @@ async def test_the_list_shows_each_previews_health(shop, ci):
     assert (await read_health())[0] == "stopped"
     await change(Deployment, result=DeploymentResult.FAILED, number=9)
     assert await read_health() == ("failed", "deployment 9 has failed")
-    removal = Deployment(id="down", stack="shop--a", number=10, result=DeploymentResult.REMOVED)  # of one service
+    removal = Deployment(id="down", stack="shop--a", number=10, result=DeploymentResult.REMOVED, commit="(only job)")
     await shop.door.store.update(lambda tx: tx.create(removal))
     assert await read_health() == ("failed", "deployment 9 has failed")
 

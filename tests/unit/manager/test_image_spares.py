@@ -280,7 +280,7 @@ async def test_a_host_gets_the_images_of_a_service_only_while_it_proves_its_back
 async def test_the_removal_of_the_only_holder_waits_for_a_copy(world):
     def check():
         found = to_builtins(safety.survey(world.store.view(), without="a"))
-        agent = SimpleNamespace(find=lambda path: {"Cluster": 4}, get=lambda path, **query: found)
+        agent = SimpleNamespace(get=lambda path, **query: {"Cluster": 4} if path.endswith("/level") else found)
         copies(agent, Console(), as_json=False, without="a", wait=0)
 
     await world.found("ab")

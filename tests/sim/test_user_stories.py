@@ -379,3 +379,9 @@ def test_a_service_that_the_user_has_taken_down_is_no_leftover_of_a_release():
     killed = Deploy(only="worker", fault=Fault(Strike.KILL, 30))
     *_, release = check(Project(worker=True), Deploy(), RemoveWeb(), killed, Repeat(), Deploy(flaw=Flaw.WORKER))
     assert "removed again (their volumes stay): shop_web" in release.error
+
+
+def test_a_release_is_the_first_one_after_a_removal_that_was_not_recorded():
+    down = Down(fault=Fault(Strike.ELECTION, 5, writes=True, late=True))
+    _, removal, release = check(Project(scheduled_job=True), Deploy(), down, Deploy(fault=Fault(Strike.TIMEOUT, 52)))
+    assert removal.code == 1 and "not created: shop_report" in release.error

@@ -49,15 +49,14 @@ async def list_services(context: Context) -> Response:
 
 
 async def begin(context: Context) -> Response:
-    """A stack that runs without a history gets its present state as the first entry."""
+    """What has happened to the stack without an entry gets one first."""
     request, store = context.request.json(Beginning), context.store
     if context.key is not None:
         request = replace(request, user=context.request.caller)
     start = partial(history.begin, rng=RNG, tidies_others=context.key is None)
-    view = await store.read()
-    if not history.of_stack(view, request.stack) and history.services_of(view, request.stack):
+    if unrecorded := history.find_unrecorded(await store.read(), request.stack):
         found = await store.update(lambda tx: start(tx, Beginning(stack=request.stack)))
-        await _finish(store, found.id, DeploymentResult.FOUND)
+        await _finish(store, found.id, unrecorded)
     return json_response(await store.update(lambda tx: start(tx, request)), status=201)
 
 

@@ -81,6 +81,14 @@ def list_since_removal(view: Reader, stack: str) -> list[Deployment]:
     return [it for it in entries if it.number > last and it.result is not DeploymentResult.REMOVED]
 
 
+def find_unrecorded(view: Reader, stack: str) -> DeploymentResult | None:
+    """Return what the history lacks: the services from before its first entry, or a removal, as by the docker CLI."""
+    if services_of(view, stack):
+        return None if of_stack(view, stack) else DeploymentResult.FOUND
+    was_deployed = any(it.kept for it in list_since_removal(view, stack))
+    return DeploymentResult.REMOVED if was_deployed and levels.current(view) >= V0_10 else None
+
+
 def list_releases(view: Reader, stack: str) -> list[Deployment]:
     """Return the entries that may settle a stack, oldest first. The removal of a stuck job does not, nor does the
     deployment of some services while an unfinished release has left others."""

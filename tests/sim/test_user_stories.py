@@ -23,6 +23,8 @@ from tests.sim.users.steps import (
     Restore,
     RollBack,
     RollBackService,
+    Scale,
+    SetVariable,
 )
 from tests.sim.users.wire import Fault, Strike
 
@@ -385,3 +387,10 @@ def test_a_release_is_the_first_one_after_a_removal_that_was_not_recorded():
     down = Down(fault=Fault(Strike.ELECTION, 5, writes=True, late=True))
     _, removal, release = check(Project(scheduled_job=True), Deploy(), down, Deploy(fault=Fault(Strike.TIMEOUT, 52)))
     assert removal.code == 1 and "not created: shop_report" in release.error
+
+
+def test_a_return_does_not_vouch_for_the_site_while_a_migration_is_about_to_start():
+    scale = Scale(fault=Fault(Strike.ELECTION, 8, late=True))
+    unanswered = Deploy(flaw=Flaw.DROP_AND_WORKER, fault=Fault(Strike.NOT_FOUND, 6, writes=True, late=True))
+    *_, release = check(Project(database=True, migration=True, key=True), Deploy(), scale, SetVariable(), unanswered)
+    assert "job shop_migrate still runs" in release.error

@@ -18,7 +18,7 @@ from .returning import FailedRelease
 from .rollout.applying import Applier
 from .rollout.lock import Lock
 from .rollout.rolling import Rollout, RolloutError
-from .rollout.running_jobs import describe_running_jobs
+from .rollout.running_jobs import UNENDED, describe_running_jobs
 
 REPAIR = "The stack may run parts of two releases. `swarm rollback` restores the last good deployment."
 CORRECT = "The stack runs parts of the failed release. Correct it, and deploy again."
@@ -65,7 +65,7 @@ def _return_release(
     recorder.is_whole = False
     if back.plan.changes:
         retreat.tell(f"Rolling back the release: {error.cause.splitlines()[0]}")
-    was_migrating = bool(describe_running_jobs(access.client, back.state.stack))
+    was_migrating = bool(describe_running_jobs(access.client, back.state.stack, UNENDED))
     move = retreat.move(back.state, back.plan)
     jobs = describe_running_jobs(access.client, back.state.stack) if move.is_refuted else []  # they may be the cause
     if move.is_refuted and not jobs and (newer := release.list_newer_versions(failed, back)):

@@ -394,3 +394,17 @@ def test_a_return_does_not_vouch_for_the_site_while_a_migration_is_about_to_star
     unanswered = Deploy(flaw=Flaw.DROP_AND_WORKER, fault=Fault(Strike.NOT_FOUND, 6, writes=True, late=True))
     *_, release = check(Project(database=True, migration=True, key=True), Deploy(), scale, SetVariable(), unanswered)
     assert "job shop_migrate still runs" in release.error
+
+
+def test_a_rollback_that_is_only_partly_undone_leaves_a_problem():
+    dropping = Deploy(flaw=Flaw.DROP, fault=Fault(Strike.NOT_FOUND, 10, writes=True))
+    project = Project(proxy=True, database=True, migration=True, scheduled_job=True)
+    *_, rollback = check(project, Deploy(), dropping, Deploy(), RollBack(fault=Fault(Strike.TIMEOUT, 6, writes=True)))
+    assert "not all services did" in rollback.error and "`swarm rollback -p shop 3` goes forward" in rollback.error
+
+
+def test_a_successor_stays_while_a_migration_keeps_the_proxy_from_returning():
+    renaming = Deploy(flaw=Flaw.OLD_NAME, fault=Fault(Strike.TIMEOUT, 10, writes=True, late=True))
+    project = Project(proxy=True, migration=True, scheduled_job=True)
+    *_, release = check(project, Deploy(), renaming, Deploy(flaw=Flaw.LOCK))
+    assert "may run parts of two releases" in release.error and "job shop_migrate still runs" in release.error

@@ -156,16 +156,17 @@ def _end_failure(
 ) -> list[str]:
     """Undo a rollback that is worse, unless `spared` is None, and return the lines of the error."""
     before = {name: service["Spec"] for name, service in state.services.items()}
-    if move.is_refuted and spared is not None and move.rollout.list_specs():
-        if forward := retreat.go_forward(state.stack, move, [before], spared):
-            recorder.is_whole, recorder.aftermath = True, history.FORWARD if is_repair else ""
-            return ["the rollback is undone", *describe_forward(move, forward)]
-        retreat.tell("The newer version is no better. Rolling back again.")
-        present = read_deployed(retreat.access, state.stack)
-        move = retreat.move(*prepare_rollback(retreat.access.client, present, kept, retreat.options.uses_key, spared))
     good = history.find_last_success(state.history)
     command = f"swarm rollback -p {state.stack} {good.number}"
     advice = [f"`{command}` goes forward again."] if good.kept and not is_repair else []
+    if move.is_refuted and spared is not None and move.rollout.list_specs():
+        if forward := retreat.go_forward(state.stack, move, [before], spared):
+            recorder.is_whole = is_repair or forward.error is None
+            recorder.aftermath = history.FORWARD if is_repair else ""
+            return ["the rollback is undone", *describe_forward(move, forward), *(advice if forward.error else ())]
+        retreat.tell("The newer version is no better. Rolling back again.")
+        present = read_deployed(retreat.access, state.stack)
+        move = retreat.move(*prepare_rollback(retreat.access.client, present, kept, retreat.options.uses_key, spared))
     if move.error is not None:
         return [str(move.error), *advice]
     retreat.finish(move)

@@ -204,7 +204,10 @@ class StackRules:
         if can_serve(home, after.schema) or "/" not in self._pages:
             has_failed_before = home not in self._good.values() and act.before.pages < set(PAGES)
             is_forward = (is_worse(home, after) or has_failed_before) and "forward again" in act.result.error
-            require(after.declared == home or is_forward, 3, "a failed release has not gone back", after.declared)
+            # No new task of a proxy answers while a migration holds the lock, and its old one needs the successor.
+            is_held = has_stuck_migration(after) and "may run parts of two releases" in act.result.error
+            has_gone_back = after.declared == home or (is_held and home.items() <= after.declared.items())
+            require(has_gone_back or is_forward, 3, "a failed release has not gone back", after.declared)
             if not has_stuck_migration(after) and not is_forward:
                 require(self._pages <= after.pages, 3, "the site does not work after the return")
                 self._has_returned = self._was_calm and act.before.has_all_hosts and "/" in after.pages

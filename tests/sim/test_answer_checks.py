@@ -45,7 +45,7 @@ async def test_no_visitor_sees_a_version_that_fails_its_probe(site, config, repl
     await busy(site, config, replicas=replicas)
     assert await site.deploy("v2", broken) == "rollback_completed"
     assert site.check.state == "failed" and CHECK in site.check.evidence
-    assert site.check.evidence.startswith("/ answered 500, and the old version answered 200")
+    assert site.check.evidence.startswith("/ answered 500, and before the update it answered 200")
     assert set(site.visits) == {("v1", 200)}
     assert site.serving == ["v1"] * replicas
 
@@ -81,7 +81,8 @@ async def test_an_old_version_that_fails_too_blocks_nothing(site, config):
     await busy(site, config)
     site.versions["v1"] = broken
     assert await site.deploy("v2", broken) == "completed"
-    assert site.check.evidence.startswith("/ answered 500, and the old version answered 500") and site.check.excused
+    assert site.check.evidence.startswith("/ answered 500, and before the update it answered 500")
+    assert site.check.excused
     await site.deploy("v3", broken)
     assert site.check.excused
 
@@ -439,7 +440,7 @@ async def test_each_version_is_probed_with_its_own_route_settings(site, config):
     await site.create(config, labels=labels)
     await site.change("v2", labels=labels | {"swarm.http.strip_path": "true"})
     assert await site.settle() == "rollback_completed"
-    assert site.check.evidence.startswith("/api answered 500, and the old version answered 200 (")
+    assert site.check.evidence.startswith("/api answered 500, and before the update it answered 200 (")
 
 
 @with_site

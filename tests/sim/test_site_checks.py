@@ -71,7 +71,7 @@ async def test_an_earlier_failure_excuses_only_its_own_path(site):
     app = await create_behind_proxy(site, labels=LABELS | {"swarm.http.routes.b.path": "/b"})
     result = await release(site, app, lambda path: 500)
     assert result.state == "failed" and CHECK in result.evidence
-    assert result.evidence.startswith("shop.test/b answered 500, and the old version answered 200 (")
+    assert result.evidence.startswith("shop.test/b answered 500, and before the update it answered 200 (")
 
 
 @pytest.mark.parametrize("ending", ["failed", "interrupted", None])

@@ -158,7 +158,7 @@ def judge_probes(
             if verdict is Verdict.OPEN:
                 evidence += "; trying again"
             elif verdict is not Verdict.GOOD and old is not None and old_probe is not None:
-                evidence += f", and the old version {_describe_reply(old)}"
+                evidence += f", and before the update it {_describe_reply(old)}"
                 evidence += f" for {old_probe.url}" if old_probe.url != probe.url else ""
             judgements.append(Judgement(verdict, evidence))
         yield min(judgements, default=Judgement(unheard, f"no router has probed {subject}"))

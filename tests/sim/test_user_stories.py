@@ -408,3 +408,16 @@ def test_a_successor_stays_while_a_migration_keeps_the_proxy_from_returning():
     project = Project(proxy=True, migration=True, scheduled_job=True)
     *_, release = check(project, Deploy(), renaming, Deploy(flaw=Flaw.LOCK))
     assert "may run parts of two releases" in release.error and "job shop_migrate still runs" in release.error
+
+
+def test_going_forward_keeps_no_renamed_service_for_the_sake_of_a_smoke_test():
+    project = Project(worker=True, migration=True, smoke_test=True)
+    *_, release = check(
+        project, Deploy(), Deploy(flaw=Flaw.DROP, only="worker"), Deploy(flaw=Flaw.BLANK, renames="web")
+    )
+    assert "went forward again" in release.error
+
+
+def test_a_proxy_gets_new_tasks_when_a_new_service_replaces_its_backend():
+    *_, repair = check(Project(proxy=True), Deploy(), RemoveWeb(by_module=True), Deploy(flaw=Flaw.OLD_NAME), Deploy())
+    assert "new address" in repair.text

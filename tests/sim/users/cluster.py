@@ -102,7 +102,8 @@ class Cluster(volume_world.World):
 
     async def add_host(self, labels=()):
         node = Node(id=new_id(self.rng), spec=NodeSpec(role="worker", availability="active", labels=dict(labels)))
-        await self.store.update(lambda tx: tx.create(node))
+        async with self._elections:  # a real host tries again
+            await self.store.update(lambda tx: tx.create(node))
         self._add_host(node.id)
 
     def _add_host(self, node_id):

@@ -14,8 +14,8 @@ from ..resources.stack import KINDS
 from . import progress
 from .changes import DEPENDENCY, DeclareService, Plan, Remove
 from .data import folder_reading
-from .desired import DEPENDS_ON, RUN_OF, RUN_STACK, STARTED
-from .graphs import sort_needs
+from .desired import DEPENDS_ON, RUN_OF, RUN_STACK
+from .graphs import parse_dependencies, sort_needs
 from .plan.objects import is_backup_password, list_removals
 from .plan.services import force_new_tasks
 from .reading import add_departed_services, read_stack
@@ -34,12 +34,6 @@ def read_deployed(access: Access, stack: str) -> State:
     )
     written = folder_reading.read_written_files(access.client, state, {})
     return add_departed_services(access, replace(state, written=written))
-
-
-def parse_dependencies(spec: ServiceSpec) -> dict[str, str]:
-    """Return the condition for each dependency in a spec's label."""
-    parts = (part.partition(":") for part in spec["Labels"].get(DEPENDS_ON, "").split(",") if part.strip())
-    return {name.strip(): word.strip() or STARTED for name, _colon, word in parts}
 
 
 def drop_job_dependencies(spec: ServiceSpec, jobs: set[str]) -> ServiceSpec:

@@ -5,8 +5,18 @@ from __future__ import annotations
 import graphlib
 from collections.abc import Callable, Iterable
 
+from ..api.parts import labels_of
+from ..api.schema import ServiceSpec
+from .desired import DEPENDS_ON, STARTED
+
 Needs = dict[str, dict[str, str]]
 """By service: its dependencies, each with its condition."""
+
+
+def parse_dependencies(spec: ServiceSpec) -> dict[str, str]:
+    """Return the condition for each dependency in a spec's label."""
+    parts = (part.partition(":") for part in labels_of(spec).get(DEPENDS_ON, "").split(",") if part.strip())
+    return {name.strip(): word.strip() or STARTED for name, _colon, word in parts}
 
 
 def sort_needs(needs: Needs) -> Needs:

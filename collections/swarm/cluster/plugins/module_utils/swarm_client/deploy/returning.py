@@ -28,9 +28,9 @@ from .checking import find_contested_names
 from .checks.variables import review_rollback
 from .data import folder_reading, merges, writes
 from .data.backup_plans import advise_data_restore
-from .deployed import collect_specs, parse_dependencies, plan_restart, read_deployed
+from .deployed import collect_specs, plan_restart, read_deployed
 from .desired import Desired
-from .graphs import collect_reachable
+from .graphs import collect_reachable, parse_dependencies
 from .kept import as_deployed
 from .plan.proxies import may_restart
 from .plan.staying import INITIALISING, find_newly_guarded, find_staying
@@ -139,7 +139,7 @@ class FailedRelease:
         culprit = "" if failed.has_bad_answers() else self.before.to_full_name(failed.culprit)
         if specs.pop(culprit, None) and culprit not in before:  # it may be the new name of a pruned service
             pruned = {name: old for name, old in pruned.items() if any(is_in_the_way(old, it) for it in specs.values())}
-        needed = set(map(self.before.to_full_name, parse_dependencies(before[culprit]) if culprit in before else ()))
+        needed = set(map(self.before.to_full_name, parse_dependencies(_omit_jobs(before).get(culprit, {}))))
         return {name: spec for name, spec in (before | specs).items() if name not in pruned or name in needed}
 
     def _remove_smoke_tests(self, state: State) -> list[Remove]:

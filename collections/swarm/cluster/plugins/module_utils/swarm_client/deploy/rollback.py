@@ -42,8 +42,9 @@ from .data.backup_plans import BACKUPS, has_restored_data
 from .data.merges import format_order
 from .data.project_folders import ORDER, PATH, format_folder, parse_files_version, read_mount_labels
 from .data.writes import list_writable_content
-from .deployed import drop_job_dependencies, is_one_shot, order_dependencies, parse_dependencies
+from .deployed import drop_job_dependencies, is_one_shot, order_dependencies
 from .desired import Options
+from .graphs import parse_dependencies
 from .plan.objects import list_removals
 from .plan.planning import add_services, order_services
 from .plan.services import find_repeat_reason, force_new_tasks

@@ -24,8 +24,8 @@ from .deployed import (
     find_failed_services,
     is_one_shot,
     order_dependencies,
-    parse_dependencies,
 )
+from .graphs import parse_dependencies
 from .state import SLOT, State, list_mounts
 
 Specs = Mapping[str, ServiceSpec]

@@ -129,12 +129,14 @@ class StackRules:
         home, pages = self._good.get(max(self._good, default=0)), self._pages
         if result.code == 0:
             require(after.runs(wanted), 1, "exit code 0, but the wanted version does not run", after.running)
+            is_starting = Flaw.SLOW in version.flaws and not self._project.healthcheck
             if is_whole:
                 require(after.declared == wanted, 1, "exit code 0, but other services remain", after.declared)
-                is_starting = Flaw.SLOW in version.flaws and not self._project.healthcheck
                 if version.is_good and act.is_undisturbed and not is_starting:
                     require("/" in after.pages, 1, "exit code 0 for a good release, but its site is down")
-            if not is_excepted:  # nobody need have seen what the other services have broken
+            # Without a health check, the first replica of a slow backend answers for all.
+            has_warned = is_starting and "down while a service started" in result.text
+            if not is_excepted and not has_warned:  # nobody need have seen what the other services have broken
                 self._judge_pages(act)
         elif act.is_undisturbed:
             # Only some services of a broken stack may be refused, or fail because of the others.
@@ -238,7 +240,8 @@ class StackRules:
         if is_repair and last_good and not is_worse(last_good, after) and not is_worse(last_good, act.before):
             has_returned = result.code == 0 and after.declared == last_good
             require(has_returned, 2, "a rollback has not given the last good version", after.declared)
-        if result.code and number is None and act.is_undisturbed and "/" in act.before.pages:
+        is_settled = act.before.runs(act.before.declared)  # else an earlier command's update may take the site down
+        if result.code and number is None and act.is_undisturbed and is_settled and "/" in act.before.pages:
             require("/" in after.pages, 3, "a failed rollback has left the site down")
         self._note_ending(act)
         if entry is not None:

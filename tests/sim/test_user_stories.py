@@ -421,3 +421,13 @@ def test_going_forward_keeps_no_renamed_service_for_the_sake_of_a_smoke_test():
 def test_a_proxy_gets_new_tasks_when_a_new_service_replaces_its_backend():
     *_, repair = check(Project(proxy=True), Deploy(), RemoveWeb(by_module=True), Deploy(flaw=Flaw.OLD_NAME), Deploy())
     assert "new address" in repair.text
+
+
+def test_a_rollback_fails_if_the_site_has_not_answered_by_its_timeout():
+    *_, rollback = check(Project(proxy=True), Deploy(), RemoveWeb(), Deploy(flaw=Flaw.PORT), Deploy(), RollBack())
+    assert rollback.code == 1 and "`swarm rollback -p shop 4` goes forward again" in rollback.error
+
+
+def test_a_rollback_that_breaks_the_site_is_undone_without_a_migration_too():
+    *_, rollback = check(Project(proxy=True), Deploy(), RemoveWeb(), Deploy(flaw=Flaw.ERRORS), Deploy(), RollBack())
+    assert "the rollback is undone" in rollback.error

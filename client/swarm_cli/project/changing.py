@@ -85,8 +85,8 @@ class Changing:
     def begin_retreat(self, recorder: Recorder, logins: bool) -> Retreat:
         """Let the cluster note what the site answers, before a rollback. Raises ClientError."""
         site = begin_site_check(self._access.client, self.state, recorder.entry_id)
-        options = replace(self._options, uses_key=self._uses_key)
-        return Retreat(self._access, self._applier(logins), options, site, self._output.progress, self._output.line)
+        options, show, tell = replace(self._options, uses_key=self._uses_key), self._output.progress, self._output.line
+        return Retreat(self._access, self._applier(logins), options, site, show, tell, options.timeout)
 
     def note_move(self, move: Move) -> None:
         """Take the result of a rollback's changes."""

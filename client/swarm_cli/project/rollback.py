@@ -30,7 +30,7 @@ from swarm_client.deploy.plan.staying import find_staying
 from swarm_client.deploy.reading import add_survey
 from swarm_client.deploy.retreat import Move, Retreat, describe_forward
 from swarm_client.deploy.returning import describe_staying, prepare_rollback
-from swarm_client.deploy.rollback import choose_deployment, find_newer_jobs
+from swarm_client.deploy.rollback import choose_deployment
 from swarm_client.deploy.rollout.fetching import pull_to_manager
 from swarm_client.deploy.rollout.lock import identify_user
 from swarm_client.deploy.rollout.running_jobs import describe_running_jobs
@@ -125,9 +125,9 @@ def _roll_back(session: Session, options: argparse.Namespace, output: Output, re
         retreat = changing.begin_retreat(recorder, logins=bool(needing_logins) and not options.no_registry_auth)
         changing.note_move(move := retreat.move(state, plan))
         jobs = describe_running_jobs(stack.client, stack.name)
-        if move.error is not None or move.site_fails:
+        if move.error is not None or move.site_is_doubtful:
             # A number says that the user wants this version, perhaps before a restore of its data.
-            may_undo = options.number is None and not jobs and bool(find_newer_jobs(kept, state))
+            may_undo = options.number is None and not jobs
             lines = _end_failure(retreat, move, state, kept, staying if may_undo else None, recorder, is_repair)
             raise ClientError("\n".join([*lines, *jobs, *(data_advice if move.is_refuted else ())]))
         retreat.finish(move)
@@ -171,7 +171,7 @@ def _end_failure(
         return [str(move.error), *advice]
     retreat.finish(move)
     if is_repair:
-        recorder.is_whole, recorder.aftermath = True, history.DOWN if move.site_fails else ""
+        recorder.is_whole, recorder.aftermath = True, history.DOWN if move.site_is_doubtful else ""
     return ["the services are rolled back", *move.lines, *advice]
 
 

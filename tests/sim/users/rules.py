@@ -201,8 +201,8 @@ class StackRules:
         if home not in self._good.values():  # the history cannot restore a version that a release has gone forward to
             home = act.before.declared
         has_migrated = not version.flaws & {Flaw.MIGRATION, Flaw.LOCK} and not LACKS_MIGRATION.search(act.result.error)
-        if not self._project.healthcheck and "may not work yet" in act.result.error:
-            return  # a wrong port behind a proxy looks like a slow start
+        if self._is_undecided(act.result):
+            return
         if can_serve(home, after.schema) or "/" not in self._pages:
             has_failed_before = home not in self._good.values() and act.before.pages < set(PAGES)
             is_forward = (is_worse(home, after) or has_failed_before) and "forward again" in act.result.error
@@ -230,7 +230,8 @@ class StackRules:
             restored = self._good.get(int(re.findall(r"runs deployment (\d+)", result.text)[-1]))
             if restored is not None:  # else the cluster has found it, as a stack that had no history
                 require(after.runs(restored), 1, "a rollback has not restored its version", after.running)
-            require("/" in after.pages or "/" not in act.before.pages, 1, "a rollback has taken the site down")
+            if restored is None or self._has_route(restored):  # else the plan has shown that the route goes
+                require("/" in after.pages or "/" not in act.before.pages, 1, "a rollback has taken the site down")
         entry, is_retry = act.new_entry, bool(self._unfinished_target) and number is None
         if is_retry and entry is not None:
             require(entry.restores == self._unfinished_target, 2, "the retry of a rollback has another target")
@@ -241,7 +242,8 @@ class StackRules:
             has_returned = result.code == 0 and after.declared == last_good
             require(has_returned, 2, "a rollback has not given the last good version", after.declared)
         is_settled = act.before.runs(act.before.declared)  # else an earlier command's update may take the site down
-        if result.code and number is None and act.is_undisturbed and is_settled and "/" in act.before.pages:
+        is_judged = is_settled and act.is_undisturbed and not self._is_undecided(result)
+        if result.code and number is None and is_judged and "/" in act.before.pages:
             require("/" in after.pages, 3, "a failed rollback has left the site down")
         self._note_ending(act)
         if entry is not None:
@@ -306,8 +308,15 @@ class StackRules:
             require(sight.runs(sight.declared), 4, "no problems, but tasks are missing", sight.running)
             # A deployment during an outage cannot be judged, and has said so.
             # Nor is there a site if only a worker was ever deployed.
-            has_route = "front" in sight.declared if self._project.proxy else find_web(sight.declared)
+            has_route = self._has_route(sight.declared)
             require("/" in sight.pages or self._has_warned or not has_route, 4, "no problems, but the site is down")
+
+    def _is_undecided(self, result):
+        """Without a health check, a wrong port behind a proxy looks like a slow start."""
+        return not self._project.healthcheck and "may not work yet" in result.error
+
+    def _has_route(self, declared):
+        return "front" in declared if self._project.proxy else find_web(declared) is not None
 
     def _require_migration_named(self, text, place):
         has_command = any(line.startswith("down") and "migrate" in line for line in list_advice(text))

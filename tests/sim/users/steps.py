@@ -118,11 +118,13 @@ class Deploy(Command):
         """Return whether nobody can tell a wrong port from a slow start, which gets more time than TIMEOUT.
 
         A backend without a health check may still be starting. So may a new proxy: some images hold nginx and the
-        application together. A proxy that does not know the new name of its backend still has the earlier one.
+        application together. A proxy that does not know the new name of its backend still has the earlier one,
+        unless a failed return has just created that one again.
         """
-        declared = look(user.cluster).declared
+        declared = (sight := look(user.cluster)).declared
         if Flaw.OLD_NAME in user.version.flaws and (earlier := declared.get(user.names["web"])):
-            return bool({Flaw.PORT, Flaw.CRASH} & earlier.version.flaws)
+            may_be_starting = not user.project.healthcheck and "/" not in sight.pages
+            return may_be_starting or bool({Flaw.PORT, Flaw.CRASH} & earlier.version.flaws)
         proxy = user.cluster.view.by_name(Service, f"{STACK}_front")
         has_new_proxy = "front" in wanted and (wanted["front"] != declared.get("front") or is_being_checked(proxy))
         is_unclear = user.project.proxy and (has_new_proxy or not user.project.healthcheck)

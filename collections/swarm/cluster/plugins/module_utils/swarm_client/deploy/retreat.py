@@ -26,6 +26,7 @@ from .rollout.site import SiteCheck
 from .state import State
 
 PROXY_SECONDS = 8  # for a proxy to find a new address by itself
+SITE_SECONDS = 45
 
 
 @dataclass
@@ -50,6 +51,11 @@ class Move:
         return self.site is not None and self.site.state == FAILED
 
     @property
+    def site_is_doubtful(self) -> bool:
+        """Whether the site check has failed, or has not ended in time."""
+        return self.site is not None and self.site.state != READY
+
+    @property
     def is_refuted(self) -> bool:
         """Whether this version answers badly. The cluster itself undoes the update of a routed service that does."""
         return self.site_fails or self.rollout.has_bad_answers()
@@ -70,6 +76,7 @@ class Retreat:
     site: SiteCheck | None
     show: Show
     tell: Tell
+    site_seconds: float = 0  # for the site check, if it may take longer than SITE_SECONDS
 
     def move(self, state: State, plan: Plan, version: str = "old") -> Move:
         """Apply a plan except for its removals of objects, and judge the site. A failure is part of the result."""
@@ -111,6 +118,7 @@ class Retreat:
         if self.site is None:
             return
         has_new_address = any(change.current is None for change in applied.services.values())
+        seconds = max(SITE_SECONDS, self.site_seconds)
         try:
             status = self.site.await_recovery(PROXY_SECONDS) if has_new_address else Status(WORKING, "")
             if has_new_address and status.state != READY:
@@ -120,7 +128,7 @@ class Retreat:
                         self.show
                     )
                     move.lines.append(describe_proxy_restart(plan.services))
-            move.site = status if status.state == READY else self.site.await_recovery()
+            move.site = status if status.state == READY else self.site.await_recovery(seconds)
         except ClientError as error:
             move.lines.append(f"cannot confirm that the site works again: {error}")
             return

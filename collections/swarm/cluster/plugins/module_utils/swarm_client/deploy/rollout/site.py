@@ -21,7 +21,6 @@ from ..progress import FAILED, READY, WORKING, Status
 from ..state import State
 
 POLL = 0.05  # seconds
-RECOVERY_SECONDS = 45
 _RECOVERIES = {
     READY: "the site answers as before",
     WORKING: "the site may not work yet",
@@ -55,7 +54,7 @@ class SiteCheck:
         """Discard the evidence, because the stack has changed again."""
         self._round += 1
 
-    def await_recovery(self, seconds: float = RECOVERY_SECONDS) -> Status:
+    def await_recovery(self, seconds: float) -> Status:
         """Check the site again after the release has gone back. The text is the line for the report, or empty."""
         self.begin_round()
         status = poll_until(self.read_status, lambda it: it.state != WORKING, seconds, POLL)

@@ -425,9 +425,27 @@ def test_a_proxy_gets_new_tasks_when_a_new_service_replaces_its_backend():
 
 def test_a_rollback_fails_if_the_site_has_not_answered_by_its_timeout():
     *_, rollback = check(Project(proxy=True), Deploy(), RemoveWeb(), Deploy(flaw=Flaw.PORT), Deploy(), RollBack())
-    assert rollback.code == 1 and "`swarm rollback -p shop 4` goes forward again" in rollback.error
+    assert rollback.code == 1 and "the rollback is undone" in rollback.error
 
 
 def test_a_rollback_that_breaks_the_site_is_undone_without_a_migration_too():
     *_, rollback = check(Project(proxy=True), Deploy(), RemoveWeb(), Deploy(flaw=Flaw.ERRORS), Deploy(), RollBack())
     assert "the rollback is undone" in rollback.error
+
+
+def test_a_rollback_to_a_stack_without_its_backend_goes_forward_again():
+    project = Project(proxy=True, healthcheck=True, worker=True)
+    *_, rollback = check(project, Deploy(), RemoveWeb(), Deploy(only="worker"), Deploy(), RollBack())
+    assert "the rollback is undone" in rollback.error
+
+
+def test_an_old_secret_stays_if_a_service_has_come_to_use_it_since_the_plan():
+    interrupted = Deploy(flaw=Flaw.PORT, hurries=True, fault=Fault(Strike.CTRL_C, 4, writes=True, late=True))
+    *_, release = check(Project(worker=True), Deploy(), interrupted, Deploy(only="worker"))
+    assert release.code == 0 and "'shop_token_v1' is in use" in release.text
+
+
+def test_the_errors_of_a_release_that_went_forward_again_excuse_no_later_one():
+    bad, repair = Deploy(flaw=Flaw.DROP_AND_PAGE), Deploy(only="web", hurries=True, fault=Fault(Strike.NOT_FOUND, 52))
+    *_, release = check(Project(proxy=True, migration=True, visitors=True), Deploy(), bad, repair, bad)
+    assert release.code == 1

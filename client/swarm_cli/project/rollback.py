@@ -159,7 +159,7 @@ def _end_failure(
     good = history.find_last_success(state.history)
     command = f"swarm rollback -p {state.stack} {good.number}"
     advice = [f"`{command}` goes forward again."] if good.kept and not is_repair else []
-    if move.is_refuted and spared is not None and move.rollout.list_specs():
+    if (move.is_refuted or move.site_is_doubtful) and spared is not None and move.rollout.list_specs():
         if forward := retreat.go_forward(state.stack, move, [before], spared):
             recorder.is_whole = is_repair or forward.error is None
             recorder.aftermath = history.FORWARD if is_repair else ""

@@ -201,8 +201,8 @@ class StackRules:
         if home not in self._good.values():  # the history cannot restore a version that a release has gone forward to
             home = act.before.declared
         has_migrated = not version.flaws & {Flaw.MIGRATION, Flaw.LOCK} and not LACKS_MIGRATION.search(act.result.error)
-        if self._is_undecided(act.result):
-            return
+        if not self._project.healthcheck and "may not work yet" in act.result.error:
+            return  # a wrong port behind a proxy looks like a slow start
         if can_serve(home, after.schema) or "/" not in self._pages:
             has_failed_before = home not in self._good.values() and act.before.pages < set(PAGES)
             is_forward = (is_worse(home, after) or has_failed_before) and "forward again" in act.result.error
@@ -242,8 +242,7 @@ class StackRules:
             has_returned = result.code == 0 and after.declared == last_good
             require(has_returned, 2, "a rollback has not given the last good version", after.declared)
         is_settled = act.before.runs(act.before.declared)  # else an earlier command's update may take the site down
-        is_judged = is_settled and act.is_undisturbed and not self._is_undecided(result)
-        if result.code and number is None and is_judged and "/" in act.before.pages:
+        if result.code and number is None and act.is_undisturbed and is_settled and "/" in act.before.pages:
             require("/" in after.pages, 3, "a failed rollback has left the site down")
         self._note_ending(act)
         if entry is not None:
@@ -310,10 +309,6 @@ class StackRules:
             # Nor is there a site if only a worker was ever deployed.
             has_route = self._has_route(sight.declared)
             require("/" in sight.pages or self._has_warned or not has_route, 4, "no problems, but the site is down")
-
-    def _is_undecided(self, result):
-        """Without a health check, a wrong port behind a proxy looks like a slow start."""
-        return not self._project.healthcheck and "may not work yet" in result.error
 
     def _has_route(self, declared):
         return "front" in declared if self._project.proxy else find_web(declared) is not None

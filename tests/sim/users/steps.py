@@ -118,13 +118,15 @@ class Deploy(Command):
         """Return whether nobody can tell a wrong port from a slow start, which gets more time than TIMEOUT.
 
         A backend without a health check may still be starting. So may a new proxy: some images hold nginx and the
-        application together. A proxy that does not know the new name of its backend still has the earlier one,
-        unless a failed return has just created that one again.
+        application together. A proxy that does not know the new name of its backend still has the earlier one.
+        A backend that a failed return or a deployment without the proxy creates again has an address that nobody knows.
         """
         declared = (sight := look(user.cluster)).declared
+        may_be_lost = "front" not in wanted or (Flaw.OLD_NAME in user.version.flaws and not user.project.healthcheck)
+        if may_be_lost and user.project.proxy and "/" not in sight.pages:
+            return True
         if Flaw.OLD_NAME in user.version.flaws and (earlier := declared.get(user.names["web"])):
-            may_be_starting = not user.project.healthcheck and "/" not in sight.pages
-            return may_be_starting or bool({Flaw.PORT, Flaw.CRASH} & earlier.version.flaws)
+            return bool({Flaw.PORT, Flaw.CRASH} & earlier.version.flaws)
         proxy = user.cluster.view.by_name(Service, f"{STACK}_front")
         has_new_proxy = "front" in wanted and (wanted["front"] != declared.get("front") or is_being_checked(proxy))
         is_unclear = user.project.proxy and (has_new_proxy or not user.project.healthcheck)

@@ -81,7 +81,7 @@ class Applier:
         self._done.append(change)
 
     def _remove_object(self, change: Remove) -> bool:
-        """Remove a network, secret or config. Return False if it stays for a user that the access key cannot see."""
+        """Remove a network, secret or config. Return False if it stays for a user that the plan has not seen."""
         try:
             if change.kind == "network":
                 networks.remove(self._access, change.found)

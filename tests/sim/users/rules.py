@@ -297,7 +297,8 @@ class StackRules:
         self._was_calm, self._has_returned = not problems, False
         if problems or not sight.has_all_hosts:
             return
-        require(not (self._is_first_open and sight.declared), 4, "no problems, but the first release is unfinished")
+        is_new = sight.declared and sight.declared not in self._good.values()  # an interrupted `down` has a way back
+        require(not (self._is_first_open and is_new), 4, "no problems, but the first release is unfinished")
         unjudged = self._unjudged.items() & sight.declared.items()
         require(not unjudged, 4, "no problems, but parts of an interrupted release run", unjudged)
         if self._home is not None:

@@ -449,3 +449,9 @@ def test_the_errors_of_a_release_that_went_forward_again_excuse_no_later_one():
     bad, repair = Deploy(flaw=Flaw.DROP_AND_PAGE), Deploy(only="web", hurries=True, fault=Fault(Strike.NOT_FOUND, 52))
     *_, release = check(Project(proxy=True, migration=True, visitors=True), Deploy(), bad, repair, bad)
     assert release.code == 1
+
+
+def test_a_deployment_of_some_services_does_not_forget_that_the_old_version_fails():
+    steps = Deploy(), Deploy(flaw=Flaw.DROP_AND_WORKER), RollBack(words="1"), Deploy(only="worker")
+    *_, release = check(Project(worker=True, migration=True, visitors=True), *steps, Deploy(flaw=Flaw.PAGE))
+    assert release.code == 1 and "forward again" not in release.text

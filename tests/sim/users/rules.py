@@ -55,6 +55,11 @@ class Act:
         return not self.result.struck and self.before.has_all_hosts and not has_stuck_migration(self.before)
 
     @property
+    def went_forward(self):
+        """A killed client has said it only in the history."""
+        return "went forward again" in self.result.error or getattr(self.new_entry, "aftermath", "") == "forward"
+
+    @property
     def new_entry(self):
         entries = self.after.entries
         return entries[-1] if entries and entries[-1].id not in {it.id for it in self.before.entries} else None
@@ -151,9 +156,9 @@ class StackRules:
             self._require_migration_named(result.error, "the error")
         self._was_calm = False
         if is_whole and act.new_entry is not None:
-            self._is_first_open = act.new_entry.result != "succeeded" and (
-                self._is_first_open or not act.before.declared
-            )
+            has_returned = "created again" in result.error  # as after an interrupted `down`
+            is_first = self._is_first_open or not (act.before.declared or has_returned)
+            self._is_first_open = is_first and act.new_entry.result != "succeeded"
         self._note_ending(act)
         self._note_unjudged(act, self._unjudged if is_whole else wanted)
         if not is_whole and is_homeless and self._has_resumed(act):  # nobody knows who has removed a service
@@ -175,7 +180,7 @@ class StackRules:
             return
         if entry.result == "succeeded":
             self._unjudged = {name: code for name, code in self._unjudged.items() if name not in wanted}
-        elif self._good and before and not self._is_first_open and "went forward again" not in act.result.error:
+        elif self._good and before and not self._is_first_open and not act.went_forward:
             good = self._good[max(self._good)]
             changed = {name for name in before | after if before.get(name) != after.get(name)}
             left = {name for name in changed | self._unjudged.keys() if after.get(name) != good.get(name)}
@@ -268,7 +273,7 @@ class StackRules:
             self._has_warned = bool(re.search("check that .* works: |cannot confirm that the site", act.result.text))
         elif entry is not None:
             self._has_failed = True
-            if self._home is not None and "went forward again" in act.result.error:
+            if self._home is not None and act.went_forward:
                 self._home, self._pages = after.declared, after.pages
             elif self._home is not None and not can_serve(self._home, after.schema):
                 self._pages &= {"/"}
@@ -297,8 +302,7 @@ class StackRules:
         self._was_calm, self._has_returned = not problems, False
         if problems or not sight.has_all_hosts:
             return
-        is_new = sight.declared and sight.declared not in self._good.values()  # an interrupted `down` has a way back
-        require(not (self._is_first_open and is_new), 4, "no problems, but the first release is unfinished")
+        require(not (self._is_first_open and sight.declared), 4, "no problems, but the first release is unfinished")
         unjudged = self._unjudged.items() & sight.declared.items()
         require(not unjudged, 4, "no problems, but parts of an interrupted release run", unjudged)
         if self._home is not None:

@@ -46,7 +46,7 @@ def is_whole(entries: Sequence[Entry]) -> bool:
 
 def find_forward(entries: Sequence[Entry]) -> Entry | None:
     """Return the entry that has found that the last kept deployment does not work any more."""
-    good = max((it.number for it in entries if it.kept), default=0)
+    good = max((it.number for it in entries if it.kept and it.aftermath != MIXED), default=0)
     return next((it for it in reversed(entries) if it.number > good and it.aftermath == FORWARD), None)
 
 

@@ -29,7 +29,8 @@ class Kind:
     SILENT_ENGINE = "silent-engine"  # the answer depends on an engine that has given none
     NO_TASK = "no-task"
     USED_BY_TASK = "used-by-task"
-    USED_BY_OTHERS = "used-by-others"  # by a service, or by something that the access key cannot see
+    USED_BY_SERVICE = "used-by-service"
+    USED_BY_OTHERS = "used-by-others"  # by something that the access key cannot see
     NEEDS_ALL_LAYERS = "needs-all-layers"
     UNKNOWN_ROUTE = "unknown-route"  # the agent is of an earlier release
 
@@ -46,7 +47,7 @@ _KINDS_BY_WORDS = (
     (Kind.NO_TASK, (404,), "no task|No such container"),
     (Kind.NODE_UNAVAILABLE, (404,), r"^the container of task \S+ cannot be inspected"),  # 404 is for `docker inspect`
     (Kind.USED_BY_TASK, (400, 403, 409, 500), "in use by task"),
-    (Kind.USED_BY_OTHERS, (400,), "is in use by (the following )?service"),
+    (Kind.USED_BY_SERVICE, (400,), "is in use by (the following )?service"),
     (Kind.NEEDS_ALL_LAYERS, (409,), "^the manager needs all layers"),
     (Kind.UNKNOWN_ROUTE, (404,), "page not found$"),
     (Kind.BUSY, (409,), r"^volume \S+ is busy with a "),  # release 0.5

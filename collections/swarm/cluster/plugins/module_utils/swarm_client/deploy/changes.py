@@ -125,6 +125,7 @@ class Remove:
     found: Service | Blob | NetworkResource = field(repr=False)
     successors: tuple[str, ...] = ()
     leaves_data: bool = False  # a successor writes to the same data
+    may_stay: bool = False  # if a service has come to use it since the plan
 
     @property
     def service(self) -> Service:

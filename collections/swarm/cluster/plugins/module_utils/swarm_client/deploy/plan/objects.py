@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 from collections.abc import Iterable, Iterator
+from dataclasses import replace
 from typing import cast
 
 from ...api.answers import Json
@@ -220,7 +221,7 @@ def plan_removals(desired: Desired, state: State, names: Names, options: Options
                 plan.warn(NOT_APPLIED, name, f"secret {name} was kept: the backups of a volume need it")
             continue
         if not users or not desired.services:  # the removal of a stack fails if something must stay
-            plan.changes.append(removal)
+            plan.changes.append(replace(removal, may_stay=bool(desired.services)))
         elif desired.stack_file:
             plan.warn(NOT_APPLIED, name, f"{kind} {name} was kept: it is in use by {', '.join(users)}")
 

@@ -89,7 +89,7 @@ class Applier:
                 blob = cast(Blob, change.found)  # the kind says so
                 self._client.delete(f"/{change.kind}s/{blob['ID']}")
         except ApiError as error:
-            if error.kind != Kind.USED_BY_OTHERS:
+            if error.kind != Kind.USED_BY_OTHERS and not (change.may_stay and error.kind == Kind.USED_BY_SERVICE):
                 raise
             self._services.warnings.append(error.reason)
             return False

@@ -14,6 +14,9 @@ from msgspec import inspect
 FILE = Path(__file__).resolve().parents[1] / "client/swarm_client/api/schema.py"
 HEAD = '''"""The objects of the agent's API. `make reference` writes this file from the agent's structs."""
 
+# A key may have the name of its type, which pylint takes for a variable.
+# pylint: disable=used-before-assignment
+
 from __future__ import annotations
 
 from typing import Any, TypedDict

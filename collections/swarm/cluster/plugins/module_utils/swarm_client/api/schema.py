@@ -1,5 +1,8 @@
 """The objects of the agent's API. `make reference` writes this file from the agent's structs."""
 
+# A key may have the name of its type, which pylint takes for a variable.
+# pylint: disable=used-before-assignment
+
 from __future__ import annotations
 
 from typing import Any, TypedDict

@@ -430,7 +430,7 @@ def test_a_rollback_fails_if_the_site_has_not_answered_by_its_timeout():
 
 def test_a_rollback_that_breaks_the_site_is_undone_without_a_migration_too():
     *_, rollback = check(Project(proxy=True), Deploy(), RemoveWeb(), Deploy(flaw=Flaw.ERRORS), Deploy(), RollBack())
-    assert "the rollback is undone" in rollback.error
+    assert "the rollback is undone" in rollback.error and "that deployment's number" in rollback.error
 
 
 def test_a_rollback_to_a_stack_without_its_backend_goes_forward_again():

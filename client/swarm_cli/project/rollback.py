@@ -163,7 +163,8 @@ def _end_failure(
         if forward := retreat.go_forward(state.stack, move, [before], spared):
             recorder.is_whole = is_repair or forward.error is None
             recorder.aftermath = history.FORWARD if is_repair else ""
-            return ["the rollback is undone", *describe_forward(move, forward), *(advice if forward.error else ())]
+            hint = "To keep the old version although the site fails, give the rollback that deployment's number."
+            return ["the rollback is undone", *describe_forward(move, forward), *(advice if forward.error else [hint])]
         retreat.tell("The newer version is no better. Rolling back again.")
         present = read_deployed(retreat.access, state.stack)
         move = retreat.move(*prepare_rollback(retreat.access.client, present, kept, retreat.options.uses_key, spared))

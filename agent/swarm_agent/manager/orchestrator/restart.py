@@ -288,7 +288,10 @@ def _stop_surplus(plan: ServicePlan, tasks: Sequence[Task]) -> None:
         stale.sort(
             key=lambda task: (task in serving, not task.standby, not is_drained(plan.node_of(task)), age_order(task))
         )
-        kept = [*fresh, *(task for task in stale[-1:] if task in serving or not fresh)]
+        # A task on standby is no fallback for one that has the visitors, and would block that one's replacement.
+        has_visitors = any(task in serving and not task.standby for task in fresh)
+        fallbacks = [task for task in serving if not (task.standby and has_visitors)]
+        kept = [*fresh, *(task for task in stale[-1:] if task in fallbacks or not fresh)]
     is_move = any(task.cause == Cause.REBALANCE for task in kept)
     for task in live:
         if task not in kept:

@@ -16,6 +16,7 @@ from tests.sim.users.steps import (
     DeclareService,
     Deploy,
     Down,
+    Drain,
     FollowAdvice,
     Redeploy,
     RemoveWeb,
@@ -455,3 +456,13 @@ def test_a_deployment_of_some_services_does_not_forget_that_the_old_version_fail
     steps = Deploy(), Deploy(flaw=Flaw.DROP_AND_WORKER), RollBack(words="1"), Deploy(only="worker")
     *_, release = check(Project(worker=True, migration=True, visitors=True), *steps, Deploy(flaw=Flaw.PAGE))
     assert release.code == 1 and "forward again" not in release.text
+
+
+def test_a_proxy_that_has_never_worked_waits_for_the_slow_start_of_a_repaired_backend():
+    *_, release = check(Project(proxy=True), Deploy(flaw=Flaw.ERRORS), Deploy(flaw=Flaw.SLOW))
+    assert release.code == 0
+
+
+def test_a_replacement_on_standby_that_has_become_outdated_does_not_block_a_drain():
+    killed = Deploy(hurries=True, fault=Fault(Strike.KILL, 150), flaw=Flaw.DROP_AND_PAGE)
+    check(Project(migration=True, visitors=True), Deploy(), killed, Drain(host="host3"))

@@ -136,7 +136,7 @@ class AnswerCheck(Object, frozen=True):
     rechecks: bool = False  # it has failed without a version to return to, and passes when the tasks answer
     excused: bool = False  # it fails, but the old version failed too, so clients need only warn
     never_worked: bool = False  # the old version had failed its own check, so its failures excuse nothing
-    doubtful: bool = False  # it has passed, but the evidence deserves a warning
+    doubtful: bool = False  # a pass deserves a warning; or, with `rechecks`, a backend may still be starting
 
 
 class JobStatus(Object, frozen=True):

@@ -181,6 +181,9 @@ class AnswerCheckStep:
             self._fail(evidence, rechecks=True, excused=self._check.excused)
         elif self._findings.replies and not self._check.rechecks:
             self._note(evidence=evidence)
+        if self._check.rechecks:
+            replies = (reply for task in running for reply in self._findings.replies.get(task.id, ()))
+            self._note(doubtful=any(reply.is_starting for reply in replies))
 
     def _judge_task(self, task: Task) -> Judgement:
         service = self._plan.service

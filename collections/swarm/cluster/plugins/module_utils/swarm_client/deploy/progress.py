@@ -95,6 +95,11 @@ def may_set_up_data(service: Service) -> bool:
     return has_data and not _has_health_check(service) and not runs_once(service)
 
 
+def may_be_starting(service: Service) -> bool:
+    """Return whether a service may count as ready before it listens."""
+    return not _has_health_check(service) and not runs_once(service) and HOST_LABEL not in labels_of(service)
+
+
 def is_early(task: Task) -> bool:
     """Return whether a task's container runs and waits for its health check."""
     is_starting = (task["Status"]["State"], task["DesiredState"]) == ("starting", "running")

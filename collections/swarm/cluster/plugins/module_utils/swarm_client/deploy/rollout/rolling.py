@@ -37,7 +37,7 @@ FRESH = 1.0  # seconds for which a look at the services counts as the present
 RECOVERY = 10.0
 """Seconds that a service with bad answers gets once all others are ready. It may have needed one of them."""
 FIRST_RECOVERY = 90.0
-"""The same for a new service, if another new one may still create its database."""
+"""The same if another service may still be starting."""
 STOP_GRACE = 10.0  # seconds; the engine's default
 
 Show = Callable[[dict[str, Status]], None]
@@ -383,16 +383,22 @@ class Rollout:
         is_last = not self._busy_jobs and all(status.state == READY or status.answers_badly for status in active)
         suspects = [short for short, status in self.statuses.items() if status.answers_badly and is_last]
         waited = self._recovery.measure(suspects, self._observed_at)
-        created = [short for short, change in self._due.items() if not change.current and short in self.services]
         for short in suspects:
             status = self.statuses[short]
-            slow = [it for it in created if it not in suspects and progress.may_set_up_data(self.services[it])]
-            is_patient = short in created and bool(slow)
-            if waited >= (FIRST_RECOVERY if is_patient else RECOVERY):
+            slow = [it for it in self._list_slow_starters(short) if it not in suspects]
+            if waited >= (FIRST_RECOVERY if slow else RECOVERY):
                 self.statuses[short] = replace(status, state=FAILED)
-            elif is_patient:
+            elif slow:
                 reason = f"waiting up to {FIRST_RECOVERY:g} s for {slow[0]}, which has no health check"
                 self.statuses[short] = replace(status, text=f"{status.text}; {reason}")
+
+    def _list_slow_starters(self, suspect: str) -> list[str]:
+        """Return the services of this run whose start may explain the bad answers of a service."""
+        changed = {short: self.services[short] for short in self._due if short in self.services}
+        if answer_check_of(self.services.get(suspect)).get("Doubtful"):  # it says that its backend is not there
+            return [short for short, service in changed.items() if progress.may_be_starting(service)]
+        created = [short for short in changed if not self._due[short].current]
+        return [short for short in created if suspect in created and progress.may_set_up_data(changed[short])]
 
     def _make_failure(self, short: str, cause: str) -> ClientError:
         self.culprit, stack = short, self._state.stack

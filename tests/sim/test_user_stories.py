@@ -466,3 +466,10 @@ def test_a_proxy_that_has_never_worked_waits_for_the_slow_start_of_a_repaired_ba
 def test_a_replacement_on_standby_that_has_become_outdated_does_not_block_a_drain():
     killed = Deploy(hurries=True, fault=Fault(Strike.KILL, 150), flaw=Flaw.DROP_AND_PAGE)
     check(Project(migration=True, visitors=True), Deploy(), killed, Drain(host="host3"))
+
+
+def test_an_old_version_that_an_interrupted_release_has_broken_by_its_migration_excuses_no_retry():
+    project = Project(worker=True, database=True, migration=True, scheduled_job=True, visitors=True)
+    killed = Deploy(fault=Fault(Strike.KILL, 10, writes=True, late=True), flaw=Flaw.DROP_AND_PAGE)
+    *_, retry = check(project, Deploy(), killed, Redeploy())
+    assert retry.code == 1

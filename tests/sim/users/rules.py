@@ -143,7 +143,8 @@ class StackRules:
             has_warned = is_starting and "down while a service started" in result.text
             if not is_excepted and not has_warned:  # nobody need have seen what the other services have broken
                 self._judge_pages(act)
-        elif act.is_undisturbed:
+        # The stuck migration of an interrupted release may start only now.
+        elif act.is_undisturbed and (Flaw.LOCK in version.flaws or not has_stuck_migration(after)):
             # Only some services of a broken stack may be refused, or fail because of the others.
             is_possible = is_whole or (act.before.declared == self._home and wanted.keys() <= self._home.keys())
             good_pages = {"/"} if self._home in self._good.values() else set(PAGES)  # the last good release's count

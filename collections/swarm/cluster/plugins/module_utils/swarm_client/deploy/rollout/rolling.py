@@ -281,7 +281,9 @@ class Rollout:
         if self._is_resumed and not update_state_of(service):
             proven &= self._settled
         # A migration may itself have broken the old version, and the repetition of a failed run must not succeed.
-        is_strict = bool(self._list_migrations()) if short in self._due else self._is_resumed
+        has_migrations = any("completed" in needs.values() for needs in self._plan.needs.values())
+        may_have_migrated = bool(self._list_migrations()) or (self._is_resumed and has_migrations)
+        is_strict = may_have_migrated if short in self._due else self._is_resumed
         check, must_end = (service or {}).get("AnswerCheck"), short in self._plan.smoke_tests
         replaced = self._state.list_tasks(service) if service and short in self._due else []
         was_running = any(task["Status"]["State"] == "running" for task in replaced)

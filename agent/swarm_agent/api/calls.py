@@ -278,6 +278,8 @@ CALLS: dict[tuple[str, str], ApiCall] = {
     ("GET", "/swarm-agent/v1/own-survey/{id}"): ApiCall(surveys.show_this_host),
     ("GET", "/swarm-agent/v1/traffic/{id}"): ApiCall(this_node.traffic),
     ("GET", "/swarm-agent/v1/ui/{path}"): ApiCall(_page),
+    ("GET", "/swarm-agent/v1/usage"): ApiCall(on_manager="usage.report"),
+    ("GET", "/swarm-agent/v1/own-usage"): ApiCall(this_node.usage),
     ("POST", "/swarm-agent/v1/validate"): ApiCall(on_manager="validation.validate"),
     ("GET", "/swarm-agent/v1/variables"): ApiCall(on_manager="variables.list_names"),
     ("GET", "/swarm-agent/v1/variables/{id}"): ApiCall(on_manager="variables.list_names"),

@@ -19,6 +19,7 @@ from swarm_agent.model.base import encode
 from swarm_agent.model.errors import ClusterError, Forbidden
 from swarm_agent.model.network import predefined
 from swarm_agent.model.specs import ServiceSpec
+from swarm_agent.node.cluster_node import ClusterNode
 from swarm_agent.node.manager_role import ManagerRole
 
 from . import images
@@ -44,13 +45,15 @@ def load(name: str) -> Handler:
     return handler
 
 
-async def handle(manager: ManagerRole | ClusterError, request: Request, name: str, term: str) -> Response:
+async def handle(
+    manager: ManagerRole | ClusterError, request: Request, name: str, term: str, node: ClusterNode | None = None
+) -> Response:
     """Handle a request on a manager's store. Failures become error responses. Without a handler's name: 404."""
     if not name:
         return error_response(404, "page not found")
     try:
         async with asyncio.timeout(TIMEOUT):
-            return await load(FOR_KEYS if request.key_id else name)(Context(request, term, manager))
+            return await load(FOR_KEYS if request.key_id else name)(Context(request, term, manager, node=node))
     except TimeoutError:
         return error_response(500, TIMEOUT_TEXT)
     except Exception as error:
@@ -71,7 +74,7 @@ async def answer(context: LocalContext, name: str, term: str) -> Response:
     if request.method != "GET" and not manager.takes_writes:
         answered = await node.ask_leader(msgspec.msgpack.encode(request))
         return msgspec.msgpack.decode(answered, type=Response)
-    return await handle(manager, request, name, term)
+    return await handle(manager, request, name, term, node)
 
 
 async def _resolve_host_networks(manager: ManagerRole, engine: EngineClient, request: Request) -> Request:

@@ -37,6 +37,7 @@ class Context(msgspec.Struct, frozen=True):
     role: ManagerRole | ClusterError
     key: AccessKey | None = None
     key_store: Store | None = None
+    node: ClusterNode | None = None  # the host that the client has asked; None in a request that came from another
 
     @property
     def manager(self) -> ManagerRole:

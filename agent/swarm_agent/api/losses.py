@@ -16,6 +16,7 @@ from swarm_agent.manager.control import levels
 from swarm_agent.manager.control.lookup import find, find_node
 from swarm_agent.manager.control.routes import routed
 from swarm_agent.manager.loss import absence
+from swarm_agent.manager.loss.memory import Measured
 from swarm_agent.manager.loss.report import is_of, predict, predict_together
 from swarm_agent.manager.predicates import node_is_lost
 from swarm_agent.manager.routes import probe
@@ -28,6 +29,7 @@ from swarm_agent.transfers.threads import run_blocking
 
 from .context import Context
 from .message import Response, json_response
+from .usage import ask_for_present
 
 TIME_FOR_NAMES, TIME_FOR_HOSTS = 2.0, 3.0  # seconds; each deployment and each open page asks
 LOOKUPS_AT_ONCE = 16
@@ -37,12 +39,11 @@ async def report(context: Context) -> Response:
     view, stack = await context.store.read(), context.request.query.get("stack", "")
     only = _running_node(view, context.term) if context.term else None
     names = {name for service, wanted in routed(view) if is_of(stack, service) for name in wanted.hosts}
-    addresses, objects = await _resolve(names), [one for kind in KINDS for one in view.all(kind)]
+    objects = [one for kind in KINDS for one in view.all(kind)]
+    addresses, measured = await asyncio.gather(_resolve(names), _measure(context, view))
     end = time.monotonic() + TIME_FOR_HOSTS
-    work = partial(
-        predict, objects, addresses, time.time_ns(), only=only, stack=stack, has_time=lambda: time.monotonic() < end
-    )
-    return json_response(await run_blocking(work))
+    work = partial(predict, objects, addresses, time.time_ns(), only=only, stack=stack, measured=measured)
+    return json_response(await run_blocking(partial(work, has_time=lambda: time.monotonic() < end)))
 
 
 async def joint(context: Context) -> Response:
@@ -56,8 +57,14 @@ async def joint(context: Context) -> Response:
     else:
         raise BadRequest("give either nodes, as names or ids with commas between them, or all=1")
     objects = [one for kind in KINDS for one in view.all(kind)]
-    work = partial(predict_together, objects, await _resolve(names), time.time_ns(), nodes)
+    addresses, measured = await asyncio.gather(_resolve(names), _measure(context, view))
+    work = partial(predict_together, objects, addresses, time.time_ns(), nodes, measured)
     return json_response(await run_blocking(work))
+
+
+async def _measure(context: Context, view: Reader) -> Measured:
+    """No task can move in a cluster of one host."""
+    return await ask_for_present(context.node, view) if context.node and len(view.all(Node)) > 1 else {}
 
 
 def _running_node(view: Reader, term: str) -> Node:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 
+from swarm_agent.model.base import decode
 from swarm_agent.model.errors import BadRequest
 from swarm_agent.model.report.quorum import QuorumRequest
 from swarm_agent.model.requests import (
@@ -14,6 +15,7 @@ from swarm_agent.model.requests import (
     SnapshotRequest,
     UnlockRequest,
 )
+from swarm_agent.model.stack.usage import UsageQuestion
 
 from .context import LocalContext
 from .message import EMPTY, METRICS, Response, Stream, json_response
@@ -98,6 +100,11 @@ async def samples(context: LocalContext) -> Response:
 
 async def traffic(context: LocalContext) -> Response:
     return json_response(context.node.traffic(context.term))
+
+
+async def usage(context: LocalContext) -> Response:
+    question = decode(UsageQuestion, context.request.query.get("question", "{}").encode())
+    return json_response(await context.node.require_membership().usage.answer(question))
 
 
 async def explain(context: LocalContext) -> Response:

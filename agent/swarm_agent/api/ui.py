@@ -35,6 +35,7 @@ from swarm_agent.status.service_page import service_page
 from swarm_agent.status.services import host_name
 from swarm_agent.status.tracker import OverviewTracker
 from swarm_agent.status.traffic import charts
+from swarm_agent.status.usage_advice import advise_on_usage
 from swarm_agent.store.store import Store
 from swarm_agent.store.view import Change, View
 from swarm_agent.system.background import end, is_set_within
@@ -42,6 +43,7 @@ from swarm_agent.system.engine import EngineHttp
 
 from .context import LocalContext
 from .message import Request, Response, Stream, begin_stream, json_response
+from .usage import ask_for_present
 
 log = logging.getLogger(__name__)
 
@@ -71,7 +73,8 @@ async def handle(context: LocalContext) -> Response | Stream:
         case ["advice"]:
             view = manager.store.view()
             objects = view.all(Node), view.all(Task), view.all(Service)
-            return json_response(await asyncio.to_thread(find_advice, *objects, time.time_ns()))
+            balance = await asyncio.to_thread(find_advice, *objects, time.time_ns())
+            return json_response([*balance, *advise_on_usage(view, await ask_for_present(context.node, view))])
         case ["stream"]:
             return await begin_stream(_stream(manager, context.node), EVENT_STREAM)
         case ["services", term]:

@@ -90,6 +90,7 @@ class StateFolder:
         self.worker = root / "worker"
         self.images = root / "images"
         self.router = root / "router"
+        self.usage = root / "usage"
         self._state = root / "state.json"
 
     def load(self) -> SavedState | None:
@@ -133,5 +134,5 @@ class StateFolder:
         """Remove everything. state.json goes first, so that an interrupted removal still ends the membership."""
         self._state.unlink(missing_ok=True)
         self.forget_raft()
-        for folder in (self.certificates, self.worker, self.images, self.router):
+        for folder in (self.certificates, self.worker, self.images, self.router, self.usage):
             shutil.rmtree(folder, ignore_errors=True)

@@ -36,6 +36,7 @@ from .news import NodeNews
 from .role_switch import RoleSwitch
 from .session import SessionClient
 from .traffic import TrafficSamples
+from .usage import UsageRecorder
 from .workload import Workload
 
 if TYPE_CHECKING:
@@ -65,6 +66,7 @@ class Membership:
         self.streams = EngineStreams(settings.engine_socket, settings.socket, node.certificates.client_context)
         self.samples = Samples(self.workload.worker.statuses, self.workload.worker.data_root)
         self.traffic = TrafficSamples(self.workload.router.statistics)
+        self.usage = UsageRecorder(self.workload, self.samples, host.folder)
         self.renewal = Renewal(node.certificates, node.leader.renew, news.description_changed)
         self.expiry = ExpiryWatch(
             node.certificates, lambda: node.manager is not None, lambda: node.manager.cluster if node.manager else None
@@ -144,6 +146,7 @@ class Membership:
         self._parts.push_async_callback(lambda: self.workload.stop(leave=self._leaving))
         await self.workload.start()
         self._parts.push_async_callback(self.streams.stop)
+        self._parts.push_async_callback(self.usage.save)
         running: set[asyncio.Task[None]] = set()
         self._parts.push_async_callback(lambda: end(*running))
         spawn(running, self.expiry.run(), "expiry")
@@ -153,8 +156,9 @@ class Membership:
         spawn(running, self._run_checks(), "checks")
         spawn(running, self.renewal.run(), "renewal")
         spawn(running, self.role.run(), "role")
-        spawn(running, self.samples.run(), "samples")
-        spawn(running, self.traffic.run(), "traffic")
+        spawn(running, self.samples.run(self.usage.record_reading), "samples")
+        spawn(running, self.traffic.run(self.usage.record_requests), "traffic")
+        spawn(running, self.usage.run(), "usage")
 
     async def stop(self, *, leave: bool = False) -> None:
         """Stop the parts that started. With `leave`, they remove their tasks; otherwise containers keep running."""

@@ -30,31 +30,34 @@ class TrafficSamples:
         self._steps: dict[str, array[int]] = {}
         self._taken = 0
 
-    async def run(self) -> None:
-        """Take samples until cancelled."""
+    async def run(self, record: Callable[[dict[str, list[int]]], None]) -> None:
+        """Take samples until cancelled. `record` gets what `take` returns."""
         while True:
             try:
-                self.take(await self._statistics())
+                record(self.take(await self._statistics()))
             except OSError:
                 self.take(None)
             await asyncio.sleep(STEP)
 
-    def take(self, reading: Mapping[str, Traffic] | None) -> None:
-        """End a step. After a failed reading (None), the next one only sets a new base, so that it shows no peak."""
+    def take(self, reading: Mapping[str, Traffic] | None) -> dict[str, list[int]]:
+        """End a step, and return its counts by service id. After a failed reading (None), the next one only sets a new
+        base, so that it shows no peak."""
         self._taken += 1
+        counts = {}
         now = {id_: _counters(traffic) for id_, traffic in reading.items()} if reading is not None else None
         if now is not None and self._before is not None:
             for id_, counters in now.items():
                 before = self._before.get(id_) or [0] * len(counters)
+                counts[id_] = [max(new - old, 0) for new, old in zip(counters, before, strict=True)]
                 if counters != before:
-                    added = (max(new - old, 0) for new, old in zip(counters, before, strict=True))
-                    self._steps.setdefault(id_, array("I")).extend((self._taken, *added))
+                    self._steps.setdefault(id_, array("I")).extend((self._taken, *counts[id_]))
         self._before = now
         for id_, steps in list(self._steps.items()):
             if steps[0] <= self._taken - STEPS:
                 del steps[:_WIDTH]
             if not steps:
                 del self._steps[id_]
+        return counts
 
     def history(self, service_id: str) -> TrafficHistory:
         """The service's steps with requests."""

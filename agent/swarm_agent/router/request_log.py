@@ -69,9 +69,7 @@ class RequestLog:
     def follow_tables(self, table: RouteTable, tables: NetworkTables | None) -> None:
         """Learn the services' stacks and the tasks' slots."""
         if table is not self._table:
-            names = {route.service_id: route.service_name for route in table.routes}
-            names |= {proxy.service_id: proxy.service_name for proxy in table.own_proxies}
-            self._owners = {id_: (stack, names[id_]) for id_, stack in table.stacks or () if id_ in names}
+            self._owners = table.name_services()
             self._table = table
         if tables is not None and tables is not self._tables[1]:
             self._tables, self._slots = (self._tables[1], tables), None

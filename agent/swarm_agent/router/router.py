@@ -151,6 +151,10 @@ class Router:
         async with self._busy:
             return await self._proxy.statistics()
 
+    def name_services(self) -> dict[str, tuple[str, str]]:
+        """Return the stack and the name of each routed service, by id."""
+        return self._table.name_services() if self._table is not None else {}
+
     async def read_counters(self) -> dict[str, Silence]:
         """Count the tasks' answers, and return their unanswered requests. Raises OSError if HAProxy does not answer."""
         async with self._busy:

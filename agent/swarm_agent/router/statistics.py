@@ -14,8 +14,8 @@ import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-BOUNDS = (0.001, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 2.0, 5.0, 10.0)
-"""Upper bounds of the latency buckets, in seconds. Each has one significant digit."""
+from swarm_agent.model.routing.traffic import BOUNDS as BOUNDS
+
 CLASSES = ("1xx", "2xx", "3xx", "4xx", "5xx")
 
 TIMES = "0 1:0\n" + "".join(

@@ -28,7 +28,7 @@ class Problem(Shape, frozen=True):
 
 
 class Advice(Shape, frozen=True):
-    """Something that is worth doing, although nothing fails. `kind`: balance."""
+    """Something that is worth doing, although nothing fails. `kind`: balance, limit or disk."""
 
     kind: str
     text: str

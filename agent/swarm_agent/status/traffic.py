@@ -32,12 +32,12 @@ def charts(histories: Sequence[tuple[str, TrafficHistory | None]]) -> TrafficCha
         requests=[count / STEP for count in requests],
         client_errors=[count / STEP for count in client_errors],
         server_errors=[count / STEP for count in server_errors],
-        median=[_quantile(0.5, counts) for counts in latencies],
-        slow=[_quantile(0.95, counts) for counts in latencies],
+        median=[estimate_quantile(0.5, counts) for counts in latencies],
+        slow=[estimate_quantile(0.95, counts) for counts in latencies],
     )
 
 
-def _quantile(part: float, counts: Counter[float]) -> float | None:
+def estimate_quantile(part: float, counts: Counter[float]) -> float | None:
     """Milliseconds, interpolated in a bucket as by Prometheus' histogram_quantile. `counts`: by upper bound."""
     rank, lower = part * counts.total(), 0.0
     for upper, count in sorted(counts.items()):

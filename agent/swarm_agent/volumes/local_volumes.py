@@ -81,6 +81,7 @@ class LocalVolumes:
         self._jobs = Jobs(self.port, lambda: tls.client_context(self.certificate()), self.fetch, self._wake.set)
         self._serving: dict[asyncio.Task[Any], tuple[str, str]] = {}  # → name and id of the move
         self._sizes = Sizes(self._wake.set)
+        self._live: dict[str, Subject] = {}
         self._holder = HolderContainer(self.engine)
         self._marked: dict[str, MarkerState] = {}  # the volumes that this host owns, or has owned
         self._foreign = ForeignWatch(
@@ -119,6 +120,10 @@ class LocalVolumes:
     def owned(self) -> set[str]:
         """The names of this host's managed volumes."""
         return _names(self._orders.own)
+
+    def list_sizes(self) -> dict[str, int]:
+        """Return the last measured bytes of each volume that has its data here, by name."""
+        return {name: usage.size for name, subject in self._live.items() if (usage := self._sizes.of(subject))}
 
     def list_reserved_names(self, stack: str) -> list[str]:
         """Return the container names that a stack's tasks keep from its Compose project, or are about to."""
@@ -421,6 +426,7 @@ class LocalVolumes:
     ) -> None:
         copies = await asyncio.to_thread(store.copies)
         live = {name: Subject(store.data(name), it.generation) for name, it in held.items() if it.is_marked}
+        self._live = live
         kept = {copy.id: Subject(Path(copy.path)) for copy in copies}
         self._sizes.watch(dict.fromkeys(live.values(), True) | dict.fromkeys(kept.values(), False))
         usages = {survey.name: usage for survey, usage in surveyed.items()}

@@ -25,9 +25,11 @@ class User:
 
 _TERM = r"[A-Za-z0-9][A-Za-z0-9_.-]*"  # an id or a name; cannot contain a path
 LOG_SEARCH = "/swarm-agent/v1/logs"
+USAGE = "/swarm-agent/v1/usage"
 _READS = (
     LOG_SEARCH,
-    rf"/swarm-agent/v1/ui/(state|stream|(services|nodes|traffic)/{_TERM})",
+    USAGE,
+    rf"/swarm-agent/v1/ui/(state|stream|advice|(services|nodes|traffic)/{_TERM})",
     rf"/swarm-agent/v1/losses(/{_TERM})?",
     rf"/(services|tasks)/{_TERM}/logs",
 )

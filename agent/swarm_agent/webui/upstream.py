@@ -13,7 +13,7 @@ import aiohttp
 from aiohttp import web
 from yarl import URL
 
-from .rules import LOG_SEARCH, Role, User
+from .rules import LOG_SEARCH, USAGE, Role, User
 
 USER = "X-Swarm-User"
 """The header that tells the agent who uses the browser, for the audit log."""
@@ -48,8 +48,8 @@ class Upstream:
             headers["Content-Type"] = request.headers["Content-Type"]
         body = await request.read()
         # The agent hides sensitive values from viewers. The first of repeated parameters wins, so ours comes first.
-        # A search has no such values, and refuses parameters that it does not know.
-        own = "secretive=1" if user.role is Role.VIEW and path != LOG_SEARCH else ""
+        # A search and the usage have no such values, and refuse parameters that they do not know.
+        own = "secretive=1" if user.role is Role.VIEW and path not in (LOG_SEARCH, USAGE) else ""
         query = "&".join(filter(None, (own, request.rel_url.raw_query_string)))
         url = URL(f"http://agent{path}" + (f"?{query}" if query else ""), encoded=True)
         try:

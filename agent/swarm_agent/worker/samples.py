@@ -1,7 +1,7 @@
 """Keeps the last hour of CPU, memory, disk and network usage of this host and its tasks, for charts.
 
 The sampler reads /proc and the tasks' cgroups (v1 or v2) every 10 seconds. Each series is a ring of 360 four-byte
-numbers, so one hour of one task needs 3 KiB.
+numbers, so one hour of one task needs 3 KiB. Each reading also goes to the history of a month (node/usage.py).
 """
 
 from __future__ import annotations
@@ -18,6 +18,7 @@ from typing import NamedTuple
 
 from swarm_agent.model import times
 from swarm_agent.model.session import TaskStatusUpdate
+from swarm_agent.model.stack.usage import HostUsage, TaskUse
 from swarm_agent.model.states import TaskState
 
 STEP = 10  # seconds
@@ -44,6 +45,29 @@ class Usage(NamedTuple):
 
     cpu: float
     memory: int
+    inactive: int = 0  # file cache that `memory` leaves out
+    active: int = 0  # file cache that it includes
+
+
+class TaskReading(NamedTuple):
+    """What a task has used since the last reading. `peak` is its most memory in that time."""
+
+    memory: int
+    peak: int
+    cpu: float  # seconds
+    net_in: int
+    net_out: int
+
+
+class Reading(NamedTuple):
+    """What the host and its tasks, by id, have used in the last `seconds`. `cpu`: the busy share of all processors."""
+
+    seconds: float
+    cpu: float
+    memory: int
+    net_in: int
+    net_out: int
+    tasks: dict[str, TaskReading]
 
 
 # --- reading ---------------------------------------------------------------------------------------------------------
@@ -90,12 +114,34 @@ def container_usage(folders: tuple[Path, Path]) -> Usage:
     cpu, memory = folders
     if cpu == memory:  # version 2
         seconds = int(_read(cpu / "cpu.stat").split(maxsplit=2)[1]) / 1e6
-        used, name = int(_read(memory / "memory.current")), "inactive_file "
+        used, prefix = int(_read(memory / "memory.current")), "\n"
     else:
         seconds = int(_read(cpu / "cpuacct.usage")) / 1e9
-        used, name = int(_read(memory / "memory.usage_in_bytes")), "total_inactive_file "
-    cached = _read(memory / "memory.stat").partition(f"\n{name}")[2].partition("\n")[0]
-    return Usage(seconds, used - int(cached or 0))
+        used, prefix = int(_read(memory / "memory.usage_in_bytes")), "\ntotal_"
+    stat = _read(memory / "memory.stat")
+    inactive, active = (
+        int(stat.partition(f"{prefix}{name} ")[2].partition("\n")[0] or 0) for name in ("inactive_file", "active_file")
+    )
+    return Usage(seconds, max(used - inactive, 0), inactive, active)
+
+
+def read_watermark(folders: tuple[Path, Path]) -> int:
+    """Return the most memory that a container has ever had, with all file cache. Before Linux 5.19, v2 gives 0."""
+    cpu, memory = folders
+    try:
+        return int(_read(memory / ("memory.peak" if cpu == memory else "memory.max_usage_in_bytes")))
+    except FileNotFoundError:
+        return 0
+
+
+def read_traffic(pid: int) -> tuple[int, int]:
+    """Return the bytes that a container has received and sent; none if it uses the host's network."""
+    path = f"/proc/{pid}/net/dev"
+    if os.stat(path).st_ino == os.stat("/proc/self/net/dev").st_ino:  # each network namespace has its own inode
+        return 0, 0
+    lines = (line.partition(":") for line in _read(path).splitlines()[2:])
+    counters = [rest.split() for name, _, rest in lines if name.strip() != "lo"]
+    return sum(int(it[0]) for it in counters), sum(int(it[8]) for it in counters)
 
 
 # --- storing ---------------------------------------------------------------------------------------------------------
@@ -116,11 +162,48 @@ class Series:
         return {name: [round(value) for value in values[-MAX_SAMPLES:]] for name, values in self._values.items()}
 
 
+_NOTHING = Usage(0, 0)
+_GONE = (OSError, ValueError, KeyError, IndexError)  # what the files of an ended task raise
+
+
+def _select_pids(tasks: Iterable[TaskStatusUpdate]) -> dict[str, int]:
+    """Return the process of each task whose container runs, also while it waits for its health check."""
+    alive = (it for it in tasks if it.status.state in (TaskState.STARTING, TaskState.RUNNING))
+    return {it.task_id: found.pid for it in alive if (found := it.status.container_status) and found.pid}
+
+
+def _read_age(pid: int) -> float:
+    """Return the seconds since a process has started."""
+    ticks = int(_read(f"/proc/{pid}/stat").rpartition(")")[2].split()[19])
+    return time.clock_gettime(time.CLOCK_BOOTTIME) - ticks / os.sysconf("SC_CLK_TCK")
+
+
+def _find_task(pid: int) -> _SampledTask:
+    return _SampledTask(pid, cgroup_files(_read(f"/proc/{pid}/cgroup")), Series("cpu", "memory"))
+
+
 @dataclass(slots=True)
 class _SampledTask:
+    pid: int
     folders: tuple[Path, Path]
-    before: Usage
     series: Series
+    before: Usage = _NOTHING
+    traffic: tuple[int, int] = (0, 0)
+    watermark: int = 0
+    pressure: int = 0  # see TaskUse
+    cpu: float | None = None  # percent of one processor in the last step
+
+    def read(self) -> TaskReading:
+        """The kernel's watermark shows a peak between two readings, if it is the container's highest so far."""
+        usage, watermark, traffic = container_usage(self.folders), read_watermark(self.folders), read_traffic(self.pid)
+        before, peak, pressure = self.before, usage.memory, usage.memory - usage.active
+        if watermark > self.watermark:
+            peak = max(peak, watermark - max(before.inactive, usage.inactive))
+            pressure = max(pressure, watermark - max(it.inactive + it.active for it in (before, usage)))
+        net_in, net_out = (max(new - old, 0) for new, old in zip(traffic, self.traffic, strict=True))
+        self.before, self.traffic, self.watermark = usage, traffic, watermark
+        self.pressure = max(self.pressure, pressure)
+        return TaskReading(usage.memory, peak, max(usage.cpu - before.cpu, 0), net_in, net_out)
 
 
 class Samples:
@@ -136,40 +219,60 @@ class Samples:
         self._sampled: dict[str, _SampledTask] = {}
         self._before: Counters | None = None
         self._at = 0.0
+        self._cpu: float | None = None
 
-    async def run(self) -> None:
+    async def run(self, record: Callable[[Reading], None]) -> None:
         """Take samples until cancelled."""
         while True:
             with contextlib.suppress(OSError, ValueError, KeyError, IndexError):  # a kernel without these files
                 # Use a thread: a host may have a thousand tasks, each with several files to read.
-                await asyncio.to_thread(self.take, time.monotonic(), list(self._tasks()))
+                if reading := await asyncio.to_thread(self.take, time.monotonic(), list(self._tasks())):
+                    record(reading)
             await asyncio.sleep(STEP)
 
-    def take(self, now: float, tasks: Iterable[TaskStatusUpdate]) -> None:
-        """Read everything once. `now`: monotonic seconds. Raises OSError and others when the host's files are not as
-        expected."""
+    def take(self, now: float, tasks: Iterable[TaskStatusUpdate]) -> Reading | None:
+        """Read everything once; the first call only sets the base. `now`: monotonic seconds. Raises OSError and others
+        when the host's files are not as expected."""
         host, before, seconds = host_counters(self._data_root()), self._before, max(now - self._at, 0.001)
-        if before is not None:
-            self._host.add(
-                cpu=100 * (host.busy - before.busy) / max(host.total - before.total, 1),
-                memory=host.memory,
-                disk=host.disk,
-                net_in=max(host.net_in - before.net_in, 0) / seconds,
-                net_out=max(host.net_out - before.net_out, 0) / seconds,
-            )
         self._before, self._at = host, now
-        running = {one.task_id: one.status for one in tasks if one.status.state is TaskState.RUNNING}
-        for task_id in self._sampled.keys() - running.keys():
-            del self._sampled[task_id]
-        for task_id, status in running.items():
-            with contextlib.suppress(OSError, ValueError, KeyError, IndexError):  # the task has just ended
+        readings = self._read_tasks(_select_pids(tasks), seconds)
+        if before is None:
+            return None
+        share = (host.busy - before.busy) / max(host.total - before.total, 1)
+        net_in, net_out = max(host.net_in - before.net_in, 0), max(host.net_out - before.net_out, 0)
+        self._cpu = 100 * share
+        self._host.add(
+            cpu=self._cpu, memory=host.memory, disk=host.disk, net_in=net_in / seconds, net_out=net_out / seconds
+        )
+        return Reading(seconds, share, host.memory, net_in, net_out, readings)
+
+    def _read_tasks(self, pids: Mapping[str, int], seconds: float) -> dict[str, TaskReading]:
+        self._sampled = {id_: task for id_, task in self._sampled.items() if task.pid == pids.get(id_)}
+        readings = {}
+        for task_id, pid in pids.items():
+            with contextlib.suppress(*_GONE):
                 if task := self._sampled.get(task_id):
-                    usage = container_usage(task.folders)
-                    task.series.add(cpu=100 * max(usage.cpu - task.before.cpu, 0) / seconds, memory=usage.memory)
-                    task.before = usage
-                elif status.container_status is not None and len(self._sampled) < MAX_TASKS:
-                    folders = cgroup_files(_read(f"/proc/{status.container_status.pid}/cgroup"))
-                    self._sampled[task_id] = _SampledTask(folders, container_usage(folders), Series("cpu", "memory"))
+                    reading = readings[task_id] = task.read()
+                    task.cpu = 100 * reading.cpu / seconds
+                    task.series.add(cpu=task.cpu, memory=reading.memory)
+                elif len(self._sampled) < MAX_TASKS:
+                    task = _find_task(pid)
+                    reading, self._sampled[task_id] = task.read(), task
+                    if _read_age(pid) <= 2 * STEP:
+                        readings[task_id] = reading
+                    else:  # nobody knows when it has used what its counters show
+                        task.pressure = task.before.memory - task.before.active
+        return readings
+
+    def read_present(self, tasks: Iterable[TaskStatusUpdate]) -> HostUsage:
+        """Return the memory of this moment, and the processor time of the last step. Raises OSError."""
+        found = {}
+        for task_id, pid in _select_pids(tasks).items():
+            with contextlib.suppress(*_GONE):
+                task = self._sampled.get(task_id) or _find_task(pid)
+                usage = container_usage(task.folders)
+                found[task_id] = TaskUse(usage.memory, task.cpu, max(task.pressure, usage.memory - usage.active))
+        return HostUsage(host_counters(self._data_root()).memory, self._cpu, found)
 
     def answer(self) -> Mapping[str, object]:
         """All series, in the web page's format. Each list has one value per step and ends at the current time."""

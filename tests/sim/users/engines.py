@@ -49,6 +49,8 @@ class Engines:
         match path.strip("/").split("/"):
             case ["_ping" | "version" | "info"] | ["images", "create"] | ["swarm-agent", "v1", "own-survey", _]:
                 return Reply(200, {})
+            case ["swarm-agent", "v1", "own-usage"]:
+                return Reply(200, {})
             case ["networks"] | ["containers", "json"]:
                 return Reply(200, [])
             case ["distribution", name, "json"]:

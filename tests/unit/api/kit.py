@@ -128,6 +128,9 @@ class SmallNode:
     def traffic(self, service_id: str) -> object:
         raise Unavailable(errors.NOT_IN_SWARM)
 
+    def require_membership(self):
+        raise Unavailable(errors.NOT_IN_SWARM)
+
     def samples(self) -> dict[str, object]:
         raise Unavailable(errors.NOT_IN_SWARM)
 

@@ -48,7 +48,7 @@ def test_both_versions_of_cgroups(tmp_path: Path, text: str, folders: tuple[str,
         (tmp_path / name).write_text(content)
     found = cgroup_files(text, tmp_path)
     assert found == tuple(tmp_path / folder for folder in folders)
-    assert container_usage(found) == Usage(1.5, 4000)
+    assert container_usage(found) == Usage(1.5, 4000, inactive=1000)
 
 
 def test_a_series_keeps_the_last_hour() -> None:
@@ -83,3 +83,31 @@ def test_the_disk_figure_is_that_of_the_engines_data_root(tmp_path: Path, monkey
     taken.take(0, [])
     taken.take(10, [])
     assert taken.answer()["host"]["disk"] == [75]
+
+
+@pytest.mark.parametrize("version", [1, 2])
+def test_the_kernels_watermark_shows_a_peak_between_two_samples_without_the_file_cache(tmp_path, monkeypatch, version):
+    folders = cgroup_files(V1 if version == 1 else V2, tmp_path)
+    names = (
+        ("memory.usage_in_bytes", "memory.max_usage_in_bytes") if version == 1 else ("memory.current", "memory.peak")
+    )
+    prefix = "total_" if version == 1 else ""
+
+    def take(now, used, watermark):
+        for folder in folders:
+            folder.mkdir(parents=True, exist_ok=True)
+        (folders[0] / "cpuacct.usage").write_text("0")
+        (folders[0] / "cpu.stat").write_text("usage_usec 0\n")
+        (folders[1] / "memory.stat").write_text(f"cache 0\n{prefix}inactive_file 100\n{prefix}active_file 50\n")
+        for name, value in zip(names, (used, watermark), strict=True):
+            (folders[1] / name).write_text(str(value))
+        return taken.take(now, tasks)
+
+    status = TaskStatus(state=TaskState.RUNNING, container_status=ContainerStatus(container_id="c", pid=os.getpid()))
+    tasks, taken = [TaskStatusUpdate("t", status)], Samples(list)
+    monkeypatch.setattr(samples, "cgroup_files", lambda _text: folders)
+    monkeypatch.setattr(samples, "_read_age", lambda _pid: 3600)
+    take(0, 300, 700)  # a peak from before the agent's start has no time
+    peaks = [take(now, 300, watermark).tasks["t"].peak for now, watermark in ((10, 700), (20, 1000), (30, 1000))]
+    assert peaks == [200, 900, 200]
+    assert taken.read_present(tasks).tasks == {"t": (200, 0, 850)}

@@ -47,7 +47,7 @@ async def answer(context: Context) -> Response:
     store = KeyStore(whole, key)
     if term and (kind := _KINDS.get(call[1].split("/")[1])):
         term = find(store.view(), kind, term).id  # among all objects, the same text could mean another one
-    usual, context = cluster.load(CALLS[call].on_manager), Context(request, term, context.role, key, store)
+    usual, context = cluster.load(CALLS[call].on_manager), replace(context, term=term, key=key, key_store=store)
     return await (_SPECIAL[call](key, usual, context) if call in _SPECIAL else usual(context))
 
 

@@ -17,11 +17,11 @@ from swarm_agent.model.volume.volumes import Volume
 from swarm_agent.store.view import Tables
 from swarm_client.rules.words import format_count, join_names
 
-from . import data, names, services
+from . import data, memory, names, services
 from .recovery_advice import commands
 from .simulation import LossSimulation, copy_of, simulate
 
-_KINDS = ("quorum", "volume", "state", "service", "image", "folder", "name")
+_KINDS = ("quorum", "volume", "state", "service", "memory", "image", "folder", "name")
 
 Addresses = Mapping[str, Collection[str]]
 
@@ -37,6 +37,7 @@ def predict(
     *,
     only: Node | None = None,
     stack: str = "",
+    measured: memory.Measured | None = None,
     has_time: Callable[[], bool] = lambda: True,
 ) -> LossReport:
     """Simulate the loss of one node, or of each that is up. With `stack`, keep only the findings about that stack."""
@@ -47,7 +48,7 @@ def predict(
     users, hosts = usage(view), list[HostLoss]()
     for node in nodes:
         run = simulate(tables, [node], now)
-        hosts.append(_loss(run, users, addresses, stack))
+        hosts.append(_loss(run, users, addresses, stack, measured or {}))
         if not has_time():
             break
     hosts.sort(key=lambda host: (_rank_host(host), host.hostname))
@@ -59,18 +60,26 @@ def predict(
     return LossReport(worst, summary, hosts, unchecked, only is None and _lacks_offsite_copy(tables, users, now))
 
 
-def predict_together(objects: Sequence[Stored], addresses: Addresses, now: int, nodes: Sequence[Node]) -> LossReport:
+def predict_together(
+    objects: Sequence[Stored],
+    addresses: Addresses,
+    now: int,
+    nodes: Sequence[Node],
+    measured: memory.Measured | None = None,
+) -> LossReport:
     """Simulate the loss of these nodes at one time."""
     tables = copy_of(objects)
     run = simulate(tables, nodes, now, jointly=True)
-    loss = _loss(run, usage(tables.view()), addresses, "")
+    loss = _loss(run, usage(tables.view()), addresses, "", measured or {})
     if run.is_total:
         loss = replace(loss, hostname="all hosts")
     return LossReport(loss.severity, _summary([loss], "", is_all=False), [loss], 0)
 
 
-def _loss(run: LossSimulation, users: Mapping[str, list[Service]], addresses: Addresses, stack: str) -> HostLoss:
-    found = sorted(_findings(run, users, addresses, stack), key=_rank)
+def _loss(
+    run: LossSimulation, users: Mapping[str, list[Service]], addresses: Addresses, stack: str, measured: memory.Measured
+) -> HostLoss:
+    found = sorted([*_findings(run, users, addresses, stack), *memory.findings(run, measured, stack)], key=_rank)
     return HostLoss(",".join(sorted(run.ids)), run.host, found[0].severity if found else OK, found, commands(run))
 
 

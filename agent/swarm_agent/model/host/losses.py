@@ -9,7 +9,7 @@ BAD, WARNING, OK = SEVERITIES = ("bad", "warning", "ok")
 
 
 class LossFinding(Object, frozen=True):
-    """`kind`: quorum, state, service, volume, folder, image or name. `cost`: what is lost, as a noun."""
+    """`kind`: quorum, state, service, memory, volume, folder, image or name. `cost`: what is lost, as a noun."""
 
     kind: str = always(str)
     name: str = always(str)

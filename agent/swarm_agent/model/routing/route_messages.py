@@ -107,6 +107,12 @@ class RouteTable(Object, frozen=True):
     maintenance: tuple[MaintenanceOrder, ...] = ()  # needs level 6
     withheld: tuple[str, ...] = ()  # ids of the tasks whose version has other routes (versions.py); needs level 7
 
+    def name_services(self) -> dict[str, tuple[str, str]]:
+        """Return the stack and the name of each service, by id."""
+        names = {route.service_id: route.service_name for route in self.routes}
+        names |= {proxy.service_id: proxy.service_name for proxy in self.own_proxies}
+        return {id_: (stack, names[id_]) for id_, stack in self.stacks or () if id_ in names}
+
 
 class FloatingState(enum.StrEnum):
     HOLDS = "holds"

@@ -8,6 +8,8 @@ import msgspec
 
 STEP = 10  # seconds
 STEPS = 360  # that a router keeps
+BOUNDS = (0.001, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 2.0, 5.0, 10.0)
+"""Upper bounds of the latency buckets, in seconds. Each has one significant digit. The usage history stores them."""
 
 
 class TrafficStep(NamedTuple):

@@ -109,6 +109,7 @@ def new_task(service: Service, slot: int, node: Node, cause: str) -> Task:
         id=new_id("task"),
         service_id=service.id,
         service_name=service.spec.name,
+        service_labels=service.spec.labels,
         slot=slot,
         node_id=node.id,
         spec=service.spec.task_template,

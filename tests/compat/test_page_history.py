@@ -37,7 +37,7 @@ PLACES = {  # with what appears last
     f"services/{WORKER}": "pre",
     f"services/{JOB}": "pre",
     "volumes": ".listing",
-    f"hosts/{NODE_ID}": ".chart",
+    f"hosts/{NODE_ID}": ".charts .remark",
     f"logs/{NAME}": ".log time",
 }
 BROKEN_WORDS = """() => {

@@ -1,8 +1,16 @@
-// Small charts over the last hour.
+// Charts over time, drawn by uPlot, and small lines for tables.
 
-import { useState } from "preact/hooks";
+import { useEffect, useRef, useState } from "preact/hooks";
+import Plot from "uplot";
+import "uplot/dist/uPlot.min.css";
+import type { Samples } from "./detail";
+import { local } from "./format";
 
-type Samples = (number | null)[];
+export interface Mark {
+  Time: string;
+  Kind: string;
+  Text: string;
+}
 
 interface ChartProps {
   title: string;
@@ -10,71 +18,108 @@ interface ChartProps {
   format: (value: number) => string;
   /** The value at the upper edge. Without it the largest one reaches the edge. */
   top?: number;
-  /** Seconds between two samples. */
+  /** When the first step begins, and how long each is, in seconds. */
+  start: number;
   step: number;
+  marks: Mark[];
 }
 
 const HEIGHT = 100;
 const known = (values: Samples): number[] => values.filter((value) => value !== null);
+const secondsOf = (mark: Mark): number => Date.parse(mark.Time) / 1000;
 
-export function Chart({ title, lines, format, top, step }: ChartProps) {
-  const [at, setAt] = useState<number>();
-  const length = Math.max(2, ...lines.map((line) => line.values.length));
-  const highest = top || Math.max(...lines.flatMap((line) => known(line.values)), 1) * 1.1;
-  const point = (event: PointerEvent) => {
-    const box = (event.currentTarget as Element).getBoundingClientRect();
-    setAt(Math.round(((event.clientX - box.left) / box.width) * (length - 1)));
-  };
+export function Chart(props: ChartProps) {
+  const { title, lines, format, start, step, marks } = props;
+  const [at, setAt] = useState<number | null>(null);
+  const box = useRef<HTMLDivElement>(null);
+  useEffect(() => {
+    const element = box.current!;
+    const plot = draw(element, props, setAt);
+    const watch = new ResizeObserver(() => plot.setSize({ width: element.clientWidth, height: plot.height }));
+    watch.observe(element);
+    return () => {
+      watch.disconnect();
+      plot.destroy();
+    };
+  }, [start, step, marks, ...lines.map((line) => line.values)]);
   const value = ({ values }: { values: Samples }) => {
-    const found = at === undefined ? known(values).at(-1) : values[at];
+    // The newest step may have no sample yet. An older one is not the present.
+    const found = at === null ? known(values.slice(-2)).at(-1) : values[at];
     return found === null || found === undefined ? "–" : format(found);
   };
-  const minutes = at === undefined ? 0 : Math.round(((length - 1 - at) * step) / 60);
+  const pointed = at === null ? [] : marks.filter((mark) => Math.abs(secondsOf(mark) - (start + (at + 0.5) * step)) <= 2 * step);
   return (
     <figure class="chart">
       <figcaption>
         {title}
-        <span class="hint">{minutes > 0 && `${minutes} min ago`}</span>
+        <span class="hint" />
         {lines.map((line, index) => (
           <b key={index} class={`line-${index}`}>
             {line.name} {value(line)}
           </b>
         ))}
       </figcaption>
-      <svg viewBox={`0 0 ${length - 1} ${HEIGHT}`} preserveAspectRatio="none" aria-hidden="true" onPointerMove={point} onPointerLeave={() => setAt(undefined)}>
-        {lines.map((line, index) => (
-          <Curve key={index} values={line.values} highest={highest} class={`line-${index}`} area={lines.length === 1} />
-        ))}
-        {at !== undefined && <path class="cursor" d={`M${at} 0V${HEIGHT}`} />}
-      </svg>
+      <div ref={box} aria-hidden="true" />
+      <p class="hint pointed">
+        {at !== null && [local(new Date((start + at * step) * 1000).toISOString()).slice(5, 16), ...pointed.map((mark) => mark.Text)].join(" · ")}
+      </p>
     </figure>
   );
 }
 
-/** One line without a frame, for tables. */
-export function Spark({ values, top }: { values: Samples; top?: number }) {
-  if (values.length < 2) return null;
-  return (
-    <svg class="spark" viewBox={`0 0 ${values.length - 1} ${HEIGHT}`} preserveAspectRatio="none" aria-hidden="true">
-      <Curve values={values} highest={top || Math.max(...known(values), 1) * 1.1} class="line-0" area />
-    </svg>
-  );
+function draw(box: HTMLElement, { lines, format, top, start, step, marks }: ChartProps, point: (at: number | null) => void): Plot {
+  const style = getComputedStyle(box);
+  const colour = (name: string) => style.getPropertyValue(name);
+  const times = lines[0]!.values.map((_, index) => start + (index + 0.5) * step);
+  const highest = Math.max(top ?? 0, ...lines.map((line) => Math.max(...known(line.values), 0) * (top ? 1 : 1.1))) || 1;
+  const axis = { stroke: colour("--dim"), font: `11px ${style.fontFamily}`, ticks: { show: false }, grid: { stroke: colour("--line"), width: 1 } };
+  const drawMarks = (plot: Plot) => {
+    const { ctx, bbox } = plot;
+    for (const mark of marks) {
+      ctx.fillStyle = colour(mark.Kind === "kill" ? "--bad" : "--ok");
+      ctx.fillRect(Math.round(plot.valToPos(secondsOf(mark), "x", true)), bbox.top, Math.ceil(devicePixelRatio), bbox.height);
+    }
+  };
+  const label = (seconds: number, gap: number) => local(new Date(seconds * 1000).toISOString()).slice(...(gap < 86400 ? [11, 16] : [5, 10]));
+  const options: Plot.Options = {
+    width: box.clientWidth,
+    height: 130,
+    padding: [8, 14, 0, 0],
+    legend: { show: false },
+    cursor: { y: false, drag: { x: false } },
+    scales: { x: { range: [start, start + times.length * step] }, y: { range: [0, highest] } },
+    axes: [
+      { ...axis, size: 22, gap: 4, values: (_, splits, __, ___, gap) => splits.map((seconds) => label(seconds, gap)) },
+      { ...axis, size: 66, splits: [0, highest / 2, highest], values: (_, splits) => splits.map(format) },
+    ],
+    series: [
+      {},
+      ...lines.map(({ values }, index) => {
+        const stroke = colour(index ? "--idle" : "--accent");
+        // A line needs two samples, so one between two gaps is a dot.
+        const lone = values.flatMap((value, at) => (value !== null && values[at - 1] == null && values[at + 1] == null ? [at] : []));
+        return { stroke, width: 1.5, fill: index ? undefined : `${stroke}20`, points: { show: false, filter: () => lone, size: 4, fill: stroke } };
+      }),
+    ],
+    hooks: { draw: [drawMarks], setCursor: [(plot) => point(plot.cursor.idx ?? null)] },
+  };
+  return new Plot(options, [times, ...lines.map((line) => line.values)], box);
 }
 
-function Curve(props: { values: Samples; highest: number; class: string; area: boolean }) {
-  // Each run of known values is a curve of its own. Times without samples stay empty, and a lone sample is a dot.
-  const runs: string[][] = [[]];
-  props.values.forEach((value, index) => {
+/** One line without a frame, for tables. Times without samples stay empty. */
+export function Spark({ values }: { values: Samples }) {
+  if (values.length < 2) return null;
+  const highest = Math.max(...known(values), 1) * 1.1;
+  const runs: [number, string][][] = [[]];
+  values.forEach((value, index) => {
     if (value === null) runs.push([]);
-    else runs.at(-1)!.push(`${index} ${(HEIGHT * (1 - Math.min(value / props.highest, 1))).toFixed(1)}`);
+    else runs.at(-1)!.push([index, (HEIGHT * (1 - value / highest)).toFixed(1)]);
   });
   const drawn = runs.filter((run) => run.length);
-  const left = (run: string[]) => run[0]!.split(" ")[0];
-  const right = (run: string[]) => run.at(-1)!.split(" ")[0];
   return (
-    <g class={props.class}>
-      {props.area && <path class="area" d={drawn.map((run) => `M${left(run)} ${HEIGHT}L${run.join("L")}L${right(run)} ${HEIGHT}Z`).join("")} />}
+    <svg class="spark" viewBox={`0 0 ${values.length - 1} ${HEIGHT}`} preserveAspectRatio="none" aria-hidden="true">
+      <path class="area" d={drawn.map((run) => `M${run[0]![0]} ${HEIGHT}L${run.join("L")}L${run.at(-1)![0]} ${HEIGHT}Z`).join("")} />
       <path class="curve" d={drawn.map((run) => `M${run.join("L")}h0`).join("")} />
-    </g>
+    </svg>
   );
 }

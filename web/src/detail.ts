@@ -48,24 +48,7 @@ export interface HostDetail {
   hears: { node: string; state: string; heard: number }[];
   labels: Record<string, string>;
   data_warnings?: string[];
-  samples: {
-    step: number;
-    end: string;
-    host: { cpu: Samples; memory: Samples; disk: Samples; net_in: Samples; net_out: Samples };
-    tasks: Record<string, { cpu: Samples; memory: Samples }>;
-  } | null;
-}
-
-/** The requests of a service through all routers that answered. `silent`: the names of the other routers. */
-export interface Traffic {
-  step: number;
-  routers: number;
-  silent: string[];
-  requests: Samples;
-  client_errors: Samples;
-  server_errors: Samples;
-  median: Samples;
-  slow: Samples;
+  samples: { tasks: Record<string, { cpu: Samples; memory: Samples }> } | null;
 }
 
 const PAUSE = 500; // between two requests, in milliseconds

@@ -65,8 +65,6 @@ export const rate = (value: number): string => `${bytes(value)}/s`;
 
 const few = (value: number): string => (value >= 10 || value === 0 ? count(Math.round(value)) : value.toFixed(1));
 
-export const perSecond = (value: number): string => `${few(value)}/s`;
-
 export const milliseconds = (value: number): string => (value < 1 ? "< 1 ms" : value < 1000 ? `${Math.round(value)} ms` : `${few(value / 1000)} s`);
 
 /** An image without its digest and the name of Docker Hub's library. */

@@ -1,14 +1,15 @@
 // One host: what it uses, what runs on it, and what it hears from the others.
 
 import { availability } from "./actions";
-import { Chart, Spark } from "./chart";
+import { Spark } from "./chart";
 import { type HostDetail, type Samples, useDetail } from "./detail";
-import { ago, bytes, counted, duration, percent, rate } from "./format";
+import { ago, bytes, counted, duration, percent } from "./format";
 import { HostLoss } from "./losses";
 import { type Host, type Task, compare, concerns, isWanted, levelOf, taskName } from "./model";
 import { Dot, Facts, type PageProps, Section, Swatch, Trouble, serviceLink } from "./parts";
 import { TaskEnd, TaskState } from "./service";
 import { Name, Text } from "./text";
+import { Usage } from "./usage";
 import { OwnVolumes } from "./volumes";
 
 export function HostPage({ cluster, now, act, host }: PageProps & { host: Host }) {
@@ -57,28 +58,7 @@ export function HostPage({ cluster, now, act, host }: PageProps & { host: Host }
           </div>
         )}
       </header>
-      <Section title="Last hour" class="charts">
-        {samples ? (
-          <div class="grid">
-            <Chart title="CPU" lines={[{ values: samples.host.cpu }]} format={percent} top={100} step={samples.step} />
-            <Chart title="Memory" lines={[{ values: samples.host.memory }]} format={bytes} top={host.memory} step={samples.step} />
-            <Chart title="Disk" lines={[{ values: samples.host.disk }]} format={percent} top={100} step={samples.step} />
-            <Chart
-              title="Network"
-              lines={[
-                { name: "in", values: samples.host.net_in },
-                { name: "out", values: samples.host.net_out },
-              ]}
-              format={rate}
-              step={samples.step}
-            />
-          </div>
-        ) : detail ? (
-          <p class="empty">{ready ? "This host has no measurements yet." : "The host does not answer."}</p>
-        ) : (
-          <div class="loading" />
-        )}
-      </Section>
+      <Usage of={host} now={now} />
       <OwnVolumes volumes={volumes} warnings={detail?.data_warnings} cluster={cluster} now={now} />
       <div class="columns">
         <Section title="Tasks" note={tasks.length}>

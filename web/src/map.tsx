@@ -4,10 +4,11 @@
 // reaches the same tasks through their hosts and services.
 
 import { useEffect, useMemo, useRef, useState } from "preact/hooks";
-import { count, counted, duration, hue } from "./format";
+import { bytes, count, counted, duration, hue, percent } from "./format";
 import { type Cluster, type Host, type Service, type Task, byName, isWanted, levelOf, look, shortName, taskName } from "./model";
 import { Dot, Section, hostLink, serviceLink, still } from "./parts";
 import { withoutPasswords } from "./text";
+import type { UsageRow } from "./usage";
 
 const NAMED_TASKS = 60;
 const NAMED_HOSTS = 9;
@@ -18,12 +19,14 @@ interface MapProps {
   now: number;
   /** The services that a search found. */
   found: Set<string> | undefined;
+  /** By the hosts' names. */
+  use: Map<string, UsageRow>;
 }
 
 /** The task of each block on the page. */
 const taskOf = new WeakMap<Element, Task>();
 
-export function HostMap({ cluster, hosts, now, found }: MapProps) {
+export function HostMap({ cluster, hosts, now, found, use }: MapProps) {
   const [hovered, setHovered] = useState<Task>();
   const { services } = cluster;
   const { problems } = cluster.summary;
@@ -58,6 +61,7 @@ export function HostMap({ cluster, hosts, now, found }: MapProps) {
             link={hostLink(host.name)}
             level={levels.get(host)!}
             note={remark(host, named)}
+            use={describeUse(use.get(host.name), named)}
             tasks={cluster.ofNode.get(host.id) ?? NONE}
             {...shared}
           />
@@ -79,11 +83,18 @@ function remark(host: Host, named: boolean): string {
   return named ? [role, "needs a reboot"].filter(Boolean).join(", ") : role || "reboot";
 }
 
+function describeUse(use: UsageRow | undefined, isWide: boolean): string {
+  if (use?.Used == null || !use.Limit) return "";
+  const memory = isWide ? `${bytes(use.Used)} of ${bytes(use.Limit)}` : `mem ${percent((100 * use.Used) / use.Limit)}`;
+  return use.CPU === null ? memory : `${memory}${isWide ? ", " : "\n"}CPU ${percent(use.CPU)}`;
+}
+
 interface ColumnProps {
   title: string;
   link?: string;
   level: string;
   note: string;
+  use?: string;
   tasks: Task[];
   labels: Record<string, Label>;
   named: boolean;
@@ -92,7 +103,7 @@ interface ColumnProps {
   focus: string | undefined;
 }
 
-const Column = still(({ title, link, level, note, tasks, labels, named, found, focus }: ColumnProps) => {
+const Column = still(({ title, link, level, note, use, tasks, labels, named, found, focus }: ColumnProps) => {
   const label = (task: Task) => labels[task.service] ?? NAMELESS;
   const style = (task: Task) => {
     const off = (found && !found.has(task.service)) || (focus && focus !== task.service);
@@ -106,6 +117,7 @@ const Column = still(({ title, link, level, note, tasks, labels, named, found, f
         {link ? <a href={link}>{title}</a> : title}
         <span class="role">{note}</span>
       </h3>
+      <p class="use">{use}</p>
       {named ? (
         <ul class="tasks">
           {shown.map((task) => (

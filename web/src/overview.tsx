@@ -1,7 +1,7 @@
 // The first page: is all well, what is not and why, what runs where, and the services.
 
 import { useMemo, useState } from "preact/hooks";
-import { ago, count, counted, shortImage } from "./format";
+import { ago, bytes, count, counted, percent, shortImage } from "./format";
 import { LossLine } from "./losses";
 import { HostMap } from "./map";
 import { type Cluster, type Host, type Port, type Problem, type Route, type Service, byName, concerns, fitting, runs, shortName } from "./model";
@@ -10,11 +10,13 @@ import { RouteLink } from "./routes";
 import { StackRow, byStack } from "./stacks";
 import { Story } from "./events";
 import { Name, Text } from "./text";
+import { AdviceList, type UsageRow, byRowName, usePresent } from "./usage";
 
 const FIRST_PROBLEMS = 5;
 
 export function Overview({ cluster, now, query }: PageProps & { query: string }) {
   const fits = fitting(query);
+  const present = usePresent(cluster);
   const routes = useMemo(() => byService(Object.values(cluster.routes)), [cluster.routes]);
   const services = Object.values(cluster.services)
     .filter((service) =>
@@ -38,8 +40,8 @@ export function Overview({ cluster, now, query }: PageProps & { query: string })
   return (
     <div class="overview">
       <Summary cluster={cluster} />
-      <HostMap cluster={cluster} hosts={hosts} now={now} found={found} />
-      <ServiceList cluster={cluster} services={services} routes={routes} now={now} query={query} />
+      <HostMap cluster={cluster} hosts={hosts} now={now} found={found} use={byRowName(present?.Hosts)} />
+      <ServiceList cluster={cluster} services={services} routes={routes} now={now} query={query} use={byRowName(present?.Services)} />
       <Section class="latest" title="Latest events" note={<a href="#/events">All events</a>}>
         <Story events={cluster.events.slice(0, 12)} cluster={cluster} now={now} />
       </Section>
@@ -89,6 +91,7 @@ function Summary({ cluster }: { cluster: Cluster }) {
           ))}
         </ul>
       )}
+      <AdviceList cluster={cluster} />
       {summary.problems.length > FIRST_PROBLEMS && (
         <button class="quiet" onClick={() => setAll(!all)}>
           {all ? "Show fewer" : `Show ${summary.problems.length - FIRST_PROBLEMS} more`}
@@ -131,10 +134,21 @@ function ProblemText({ problem, hosts }: { problem: Problem; hosts: Host[] }) {
   );
 }
 
-function ServiceList(props: { cluster: Cluster; services: Service[]; routes: Map<string, Route[]>; now: number; query: string }) {
-  const { cluster, services, routes, now, query } = props;
+interface ListProps {
+  cluster: Cluster;
+  services: Service[];
+  routes: Map<string, Route[]>;
+  now: number;
+  query: string;
+  use: Map<string, UsageRow>;
+}
+
+function ServiceList({ cluster, services, routes, now, query, use }: ListProps) {
+  const [byMemory, setByMemory] = useState(false);
+  const memory = (service: Service) => use.get(service.name)?.Used ?? -1;
   const stacks = byStack(services, Object.values(cluster.deployments), cluster.previews, fitting(query));
-  const rows = stacks.some((stack) => stack.name) ? stacks.flatMap((stack) => [stack, ...stack.services]) : services;
+  const grouped = stacks.some((stack) => stack.name) ? stacks.flatMap((stack) => [stack, ...stack.services]) : services;
+  const rows = byMemory ? services.toSorted((a, b) => memory(b) - memory(a)) : grouped;
   const [shown, end] = useRows(rows);
   const address = Object.values(cluster.nodes).find((node) => node.name === cluster.host)?.address ?? "";
   return (
@@ -144,13 +158,19 @@ function ServiceList(props: { cluster: Cluster; services: Service[]; routes: Map
           <div role="row" class="row head">
             <span role="columnheader">Name</span>
             <span role="columnheader">Tasks</span>
+            <span role="columnheader" class="figure" aria-sort={byMemory ? "descending" : "none"}>
+              <button class="quiet" title="Sort by memory" onClick={() => setByMemory(!byMemory)}>
+                Memory{byMemory && " ↓"}
+              </button>
+            </span>
+            <span role="columnheader" class="figure">CPU</span>
             <span role="columnheader">Image</span>
             <span role="columnheader">{routes.size ? "Names and ports" : "Ports"}</span>
             <span role="columnheader">Changed</span>
           </div>
           {shown.map((row) =>
             "id" in row ? (
-              <ServiceRow key={row.id} service={row} routes={routes.get(row.id)} deployed={ago(row.updated, now)} address={address} />
+              <ServiceRow key={row.id} service={row} name={byMemory ? row.name : shortName(row)} use={use.get(row.name)} routes={routes.get(row.id)} deployed={ago(row.updated, now)} address={address} />
             ) : (
               <StackRow key={`stack ${row.name}`} stack={row} now={now} />
             ),
@@ -170,21 +190,29 @@ function ServiceList(props: { cluster: Cluster; services: Service[]; routes: Map
 
 interface RowProps {
   service: Service;
+  name: string;
+  use: UsageRow | undefined;
   routes: Route[] | undefined;
   deployed: string;
   address: string;
 }
 
-const ServiceRow = still(({ service, routes, deployed, address }: RowProps) => (
+const ServiceRow = still(({ service, name, use, routes, deployed, address }: RowProps) => (
   <div role="row" class="row">
     <span role="cell" class="name">
       <Swatch name={service.name} />
       <a href={serviceLink(service.name)} title={service.name}>
-        <Name of={shortName(service)} />
+        <Name of={name} />
       </a>
     </span>
     <span role="cell" class="count">
       <Count service={service} />
+    </span>
+    <span role="cell" class="figure" title={use?.Limit ? `The limit of one task is ${bytes(use.Limit)}` : undefined}>
+      {use?.Used != null && bytes(use.Used)}
+    </span>
+    <span role="cell" class="figure">
+      {use?.CPU != null && percent(use.CPU)}
     </span>
     <span role="cell" class="image" title={service.image}>
       <Name of={shortImage(service.image)} />

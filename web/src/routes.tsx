@@ -1,10 +1,8 @@
 // Routes: each name with its tasks and certificate, why it does not work, and the requests of a service.
 
-import { Chart } from "./chart";
-import { type Traffic, useDetail } from "./detail";
-import { count, counted, duration, milliseconds, perSecond, zoned } from "./format";
+import { count, duration, zoned } from "./format";
 import { type Cluster, type Route, type Service, byName, fitting } from "./model";
-import { Count, Dot, type PageProps, Remark, Section, serviceLink, useRows } from "./parts";
+import { Count, Dot, type PageProps, Section, serviceLink, useRows } from "./parts";
 import { Name, Text } from "./text";
 
 export function Routes({ cluster, now, query }: PageProps & { query: string }) {
@@ -33,12 +31,9 @@ export function OwnRoutes({ service, cluster, now }: Omit<TableProps, "routes"> 
   const routes = Object.values(cluster.routes).filter((route) => route.service === service.id);
   if (!routes.length) return null;
   return (
-    <>
-      <Section title="Routes" note={count(routes.length)}>
-        <RouteTable routes={routes} cluster={cluster} now={now} />
-      </Section>
-      <Requests service={service} />
-    </>
+    <Section title="Routes" note={count(routes.length)}>
+      <RouteTable routes={routes} cluster={cluster} now={now} />
+    </Section>
   );
 }
 
@@ -106,43 +101,5 @@ function Certificate({ route: { issuer, expires }, now }: { route: Route; now: n
     <span title={`Valid until ${zoned(expires)}`}>
       {left > 0 ? `${duration(left)} left` : "expired"} <span class="of">· {issuer}</span>
     </span>
-  );
-}
-
-function Requests({ service }: { service: Service }) {
-  const traffic = useDetail<Traffic>(`/api/swarm-agent/v1/ui/traffic/${service.id}`, 10_000, []);
-  return (
-    <Section title="Requests" class="charts" note={!!traffic?.routers && `Last hour, ${counted(traffic.routers, "router")}`}>
-      {!traffic ? (
-        <div class="loading" />
-      ) : traffic.requests.some(Boolean) ? (
-        <div class="grid">
-          <Chart title="Requests" lines={[{ values: traffic.requests }]} format={perSecond} step={traffic.step} />
-          <Chart
-            title="Errors"
-            lines={[
-              { name: "5xx", values: traffic.server_errors },
-              { name: "4xx", values: traffic.client_errors },
-            ]}
-            format={perSecond}
-            step={traffic.step}
-          />
-          <Chart
-            title="Latency"
-            lines={[
-              { name: "p95", values: traffic.slow },
-              { name: "median", values: traffic.median },
-            ]}
-            format={milliseconds}
-            step={traffic.step}
-          />
-        </div>
-      ) : (
-        <p class="empty">{traffic.routers ? "No requests were counted in the last hour." : "No router reports requests."}</p>
-      )}
-      {!!traffic?.silent.length && (
-        <Remark>The requests of these routers are missing, because they do not answer: {traffic.silent.join(", ")}</Remark>
-      )}
-    </Section>
   );
 }

@@ -11,6 +11,7 @@ import { CopyButton, Dot, Facts, type PageProps, Section, Swatch, Trouble, hostL
 import { OwnRoutes } from "./routes";
 import { ShellDialog } from "./shell";
 import { Name, Text } from "./text";
+import { Usage } from "./usage";
 import { OwnVolumes } from "./volumes";
 
 type Props = PageProps & { service: Service };
@@ -53,6 +54,7 @@ export function ServicePage({ cluster, now, act, service }: Props) {
       </header>
       <Deployment detail={detail} service={service} act={act} now={now} />
       <OwnRoutes service={service} cluster={cluster} now={now} />
+      <Usage of={service} now={now} />
       <OwnVolumes volumes={volumes} warnings={detail?.data_warnings} cluster={cluster} now={now} />
       <div class="columns">
         <div>

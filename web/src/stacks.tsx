@@ -46,7 +46,7 @@ export function StackRow({ stack: { name, services, deployments, preview }, now 
   );
   return (
     <div role="row" class="stack">
-      <div role="rowheader" aria-colspan={5}>
+      <div role="rowheader" aria-colspan={7}>
         {last ? (
           <details>
             <summary class="title">

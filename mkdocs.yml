@@ -133,6 +133,7 @@ nav:
           - reference/checks.md
           - reference/clocks.md
           - reference/logs.md
+          - reference/usage.md
           - reference/ends.md
           - reference/disks.md
           - reference/host-changes.md
@@ -196,6 +197,7 @@ nav:
           - design/web-page.md
           - design/worker.md
           - design/logs.md
+          - design/usage.md
           - design/ends.md
       - Benchmarks:
           - benchmarks/docker-swarm.md

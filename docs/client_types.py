@@ -47,6 +47,7 @@ ROOTS = {
     "model.stack.deployments": "Beginning Deployment Ending KeptService",
     "model.stack.previews": "PreviewRequest PreviewSetupInfo",
     "model.stack.site_checks": "SiteQuestion SiteResult",
+    "model.stack.usage": "UsageReport",
     "model.stack.variables": "Variable",
     "model.volume.merged_folders": "FolderState",
     "model.volume.volume_api": "DataWarning VolumeInfo",

@@ -71,6 +71,8 @@ ROWS = (
     ("A/manager/raft_roster.py", "managers"),
     ("A/manager/gossip_keys.py A/manager/row_signing.py", "hostile_member"),
     ("A/audit.py", "isolation"),
+    ("A/usage/* A/*/usage*.py A/model/stack/usage.py A/worker/samples.py L/*/usage.py", "stats page_usage"),
+    ("S/project/stats.py P/modules/swarm_stats_info.py", "stats"),
     ("A/manager/loss/* A/status/notifications/*", "lost_host"),
     ("A/manager/orchestrator/* A/manager/scheduler/*", "services beyond start_order rolling_load"),
     ("A/manager/routes/* A/pki/sites.py A/pki/dns_providers.py", "acme acme_* router"),

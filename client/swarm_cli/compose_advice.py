@@ -32,7 +32,6 @@ ADVICE = {
     "rm": "`swarm down SERVICE` removes a service, and `swarm volume rm VOLUME` deletes data",
     "service": "use `swarm ps`, or put `swarm docker` in front, as in `swarm docker service ls`",
     "stack": "use `swarm ls`, or put `swarm docker` in front, as in `swarm docker stack ls`",
-    "stats": "use `swarm top`",
     "unpause": _STOP,
     "version": "use `swarm --version`",
     "volumes": "use `swarm volume ls`",

@@ -9,7 +9,7 @@ GROUPS = {
     "Work with its services": (
         "ls", "ps", "logs", "exec", "run", "job", "cp", "forward", "restart", "stop", "start", "scale", "maintenance",
     ),
-    "See what happens": ("status", "explain", "top", "ui", "notify"),
+    "See what happens": ("status", "explain", "stats", "top", "ui", "notify"),
     "Keep data safe": ("volume", "state", "offsite", "restore", "recover"),
     "Set up servers": ("init", "host", "disk", "upgrade", "access", "encryption"),
     "Adjust the cluster": ("route", "image", "rebalance", "update", "limits"),

@@ -28,7 +28,7 @@ DESCRIPTION = "Works with a cluster from your own machine. `swarm COMMAND --help
 OTHER_MODULES = ("hosts.commands", "cluster_verbs", "completion", "stacks", "docker_cli")
 PROJECT_VERBS = (
     "deploy", "ps", "logs", "exec", "run", "forward", "restart", "config", "down", "history", "rollback", "env",
-    "up", "stop", "start", "scale", "cp", "job", "maintenance", "preview",
+    "up", "stop", "start", "scale", "cp", "job", "maintenance", "preview", "stats",
 )  # fmt: skip
 
 

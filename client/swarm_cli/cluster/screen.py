@@ -18,7 +18,7 @@ from rich.text import Text
 
 from swarm_agent.model.times import SECOND, parse_rfc3339
 from swarm_agent.status.activity import Activity, judge_activity
-from swarm_client.rules.words import format_count
+from swarm_client.rules.words import format_count, format_memory, format_percent
 
 State = dict[str, Any]
 """The response of GET /swarm-agent/v1/ui/state."""
@@ -52,6 +52,7 @@ class HostColumn(NamedTuple):
     note: str
     style: str
     tasks: list[TaskCell]
+    use: str = ""
 
 
 def apply(state: State, change: State) -> None:
@@ -82,6 +83,7 @@ def plain(state: State, now: int) -> list[Text]:
     for host in columns(state):
         name = f"{host.name} ({host.note}):" if host.note else f"{host.name}:"
         lines.append(Text(" ").join([Text(name), *(task.text() for task in host.tasks)]))
+        lines += [Text(f"  {host.use}")] if host.use else []
     return [*lines, Text(), *services(state, now)]
 
 
@@ -138,8 +140,15 @@ def columns(state: State) -> list[HostColumn]:
         note = ", ".join(note for note in notes if note not in ("", "ready", "active"))
         healthy = node["state"] == "ready" and node["availability"] == "active"
         style = "green" if healthy else "red" if node["state"] == "down" else "yellow"
-        found.append(HostColumn(node["name"], note, style, on.get(node["id"], [])))
+        found.append(HostColumn(node["name"], note, style, on.get(node["id"], []), _describe_use(state, node)))
     return found
+
+
+def _describe_use(state: State, node: dict[str, Any]) -> str:
+    use = state.get("usage", {}).get(("nodes", node["name"]))
+    if not use or use["Used"] is None or not use["Limit"]:
+        return ""
+    return f"mem {use['Used'] / use['Limit']:.0%}" + ("" if use["CPU"] is None else f" cpu {use['CPU']:.0f}%")
 
 
 @lru_cache(maxsize=4096)
@@ -169,6 +178,8 @@ def hosts(state: State, width: int, height: int) -> list[Text]:
 def with_names(host: HostColumn, width: int) -> Iterator[Text]:
     """The host, and below it the names of its tasks."""
     yield title(host)
+    if host.use:
+        yield Text(host.use, "dim")
     line = Text()
     for text in (task.text() for task in host.tasks):
         if line and line.cell_len + 1 + text.cell_len > width:
@@ -182,6 +193,8 @@ def with_names(host: HostColumn, width: int) -> Iterator[Text]:
 def with_squares(host: HostColumn, width: int) -> Iterator[Text]:
     """The host, and below it a square for each task; a hollow square is not running yet."""
     yield title(host)
+    if host.use:
+        yield Text(host.use, "dim")
     for start in range(0, len(host.tasks), width):
         some = host.tasks[start : start + width]
         yield Text.assemble(*(("■" if task.state == "running" else "□", task.style) for task in some))
@@ -238,8 +251,8 @@ def services(state: State, now: int, width: int = ALL, height: int = ALL) -> lis
     if hidden > 0:
         found = found[: max(0, height - 2)]
         hidden = len(state["services"]) - len(found)
-    rows = [[Text(name, "dim") for name in ("SERVICE", "TASKS", "IMAGE", "PORTS", "DEPLOYED")]]
-    rows += [row(service, now) for service in found]
+    rows = [[Text(name, "dim") for name in ("SERVICE", "TASKS", "MEMORY", "CPU", "IMAGE", "PORTS", "DEPLOYED")]]
+    rows += [row(it, now, state.get("usage", {}).get(("services", it["name"]), {})) for it in found]
     more = [Text(f"  … and {format_count(hidden, 'more service')}", "dim")] if hidden > 0 else []
     return [*table(rows, width), *more][: max(0, height)]
 
@@ -253,14 +266,16 @@ def _count(service: dict[str, Any]) -> Text:
     return Text(f"{running}/{wanted}", "" if running >= wanted else "red")
 
 
-def row(service: dict[str, Any], now: int) -> list[Text]:
-    """Name, tasks, image, ports, and when it was deployed or its update state."""
+def row(service: dict[str, Any], now: int, use: dict[str, Any]) -> list[Text]:
+    """Name, tasks, memory, processor time, image, ports, and when it was deployed or its update state."""
     ports = ", ".join(f"{port['published']}→{port['target']}/{port['protocol']}" for port in service["ports"])
     update = (service["update"] or {}).get("state", "completed")
     name = Text(service["name"], colour(service["id"]))
     image = service["image"].partition("@")[0]
     status = age(service["updated"], now) if update.endswith("completed") else update.replace("_", " ")
-    return [name, _count(service), Text(image), Text(ports.replace("/tcp", "")), Text(status)]
+    memory = "-" if use.get("Used") is None else format_memory(use["Used"])
+    cpu = "-" if use.get("CPU") is None else format_percent(use["CPU"])
+    return [name, _count(service), *map(Text, (memory, cpu, image, ports.replace("/tcp", ""), status))]
 
 
 def table(rows: list[list[Text]], width: int) -> list[Text]:

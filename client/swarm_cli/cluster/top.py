@@ -1,7 +1,7 @@
 """`swarm top`: keeps the screen up to date. screen.py renders it.
 
-One thread follows the agent's event stream, and another waits for a key. They send events to the main thread, which
-owns the state and draws it.
+One thread follows the agent's event stream, one reads the usage, and one waits for a key. They send events to the main
+thread, which owns the state and draws it.
 """
 
 from __future__ import annotations
@@ -26,6 +26,8 @@ from rich.text import Text
 from swarm_cli.verbs import Commands, add_verb
 from swarm_client.api.client import Client
 from swarm_client.api.errors import ClientError, NoAnswer
+from swarm_client.api.schema import UsageRow
+from swarm_client.operations import usage
 
 from .screen import State, apply, plain, screen
 
@@ -37,7 +39,7 @@ STALE = "The agent does not respond. This is the last known state."
 REDRAW = 10.0  # seconds between redraws that refresh the displayed ages
 
 Events = SimpleQueue[tuple[str, Any]]
-"""Each event has a kind (state, change, error, resize or quit) and data."""
+"""Each event has a kind (state, change, usage, error, resize or quit) and data."""
 
 
 def add_commands(commands: Commands) -> None:
@@ -45,12 +47,12 @@ def add_commands(commands: Commands) -> None:
 
 
 def top(client: Client, console: Console) -> None:
-    """Show what needs attention and why, the hosts with their tasks, and the services. Run it on a manager.
+    """Show what needs attention and why, the hosts with their tasks, and what the services use. Run it on a manager.
 
     swarm top                live view; press q or Ctrl-C to quit
     swarm top | less         the current state as plain text
     """
-    state = client.get(STATE)
+    state = client.get(STATE) | {"usage": read_present(client)}
     if not console.is_terminal or console.is_dumb_terminal:
         for line in plain(state, time.time_ns()):
             console.print(line)
@@ -58,6 +60,7 @@ def top(client: Client, console: Console) -> None:
     events: Events = SimpleQueue()
     signal.signal(signal.SIGWINCH, lambda *_: events.put(("resize", None)))
     Thread(target=follow, args=(client.with_timeout(READ_TIMEOUT), events), daemon=True).start()
+    Thread(target=follow_usage, args=(client, events), daemon=True).start()
     with (
         contextlib.suppress(KeyboardInterrupt),
         keys(events),
@@ -76,7 +79,9 @@ def show(state: State, events: Events, display: Live) -> None:
         with contextlib.suppress(Empty):
             match events.get(timeout=REDRAW):
                 case "state", data:
-                    state, error = data, ""
+                    state, error = data | {"usage": state.get("usage", {})}, ""
+                case "usage", data:
+                    state["usage"] = data
                 case "change", data:
                     apply(state, data)
                 case "error", text:
@@ -100,6 +105,22 @@ def follow(client: Client, events: Events) -> None:
             error = STALE if isinstance(failure, NoAnswer) else failure.text
         events.put(("error", error))
         time.sleep(RETRY)
+
+
+def read_present(client: Client) -> dict[tuple[str, str], UsageRow]:
+    """What the hosts and the services use, by list and name. Without an answer, the screen shows no figures."""
+    try:
+        report = usage.read_usage(client, [usage.SERVICES, usage.HOSTS])
+    except ClientError:
+        return {}
+    hosts = {("nodes", row["Name"]): row for row in report["Hosts"]}
+    return hosts | {("services", row["Name"]): row for row in report["Services"]}
+
+
+def follow_usage(client: Client, events: Events) -> None:
+    while True:
+        time.sleep(REDRAW)
+        events.put(("usage", read_present(client)))
 
 
 @contextlib.contextmanager

@@ -38,6 +38,7 @@ action_groups:
     - swarm_service_info
     - swarm_services
     - swarm_stack
+    - swarm_stats_info
     - swarm_task_info
     - swarm_volume
     - swarm_volume_info
@@ -82,6 +83,7 @@ plugin_routing:
     swarm_secret_info: {action_plugin: swarm.cluster.checked}
     swarm_service: {action_plugin: swarm.cluster.translated}
     swarm_service_info: {action_plugin: swarm.cluster.checked}
+    swarm_stats_info: {action_plugin: swarm.cluster.checked}
     swarm_task_info: {action_plugin: swarm.cluster.checked}
     swarm_volume: {action_plugin: swarm.cluster.checked}
     swarm_volume_info: {action_plugin: swarm.cluster.checked}

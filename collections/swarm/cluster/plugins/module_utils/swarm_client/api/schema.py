@@ -1607,6 +1607,34 @@ class UsageItem(TypedDict, total=False):
     Size: int
 
 
+class UsageMark(TypedDict, total=False):
+    Time: str
+    Kind: str
+    Text: str
+
+
+class UsageReport(TypedDict, total=False):
+    Start: str
+    Step: int
+    Services: list[UsageRow]
+    Hosts: list[UsageRow]
+    Disks: list[UsageRow]
+    Volumes: list[UsageRow]
+    Missing: list[str]
+
+
+class UsageRow(TypedDict, total=False):
+    Name: str
+    Stack: str
+    Host: str
+    Used: int | None
+    CPU: float | None
+    Peak: int | None
+    Limit: int
+    Series: dict[str, list[float | None]]
+    Marks: list[UsageMark]
+
+
 class Variable(TypedDict, total=False):
     ID: str
     Version: Version

@@ -26,6 +26,6 @@ PREVIEWS = SITE_CHECKS = SURVEYS = MANUAL_JOBS = QUEUED_JOBS = LOG_CONTEXT = LOG
 COMPANION_VOLUMES = 7  # a new volume starts on the host of its service's other volumes
 ROUTE_TAKEOVER = 7  # the taker's check decides who gets the requests; below it, only guarded paths are shared
 
-IPV6_PORTS = PRIVATE_FILES = ISOLATED_PREVIEWS = ORIGINAL_READS = 8
+IPV6_PORTS = PRIVATE_FILES = ISOLATED_PREVIEWS = ORIGINAL_READS = USAGE = 8
 DATA_NOTES = 8  # hosts keep host names and unfinished initialisations with the data
 ANONYMOUS_RETRY = 8  # hosts pull without a login that the registry refuses

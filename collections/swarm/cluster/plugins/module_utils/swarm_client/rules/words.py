@@ -29,6 +29,16 @@ def format_size(size: int, *, binary: bool = False) -> str:
     return f"{amount:.{4 if binary else 3}g} {units[0]}"
 
 
+def format_memory(size: float) -> str:
+    """Format a measured amount of memory with three or four digits."""
+    number, unit = format_size(round(size), binary=True).split()
+    return f"{float(number):.{3 if float(number) < 999.5 else 4}g} {unit}"
+
+
+def format_percent(value: float) -> str:
+    return f"{value:.1f}%"
+
+
 def format_age(seconds: float) -> str:
     """Format a length of time in its largest useful unit: "90 minutes", "7 hours"."""
     for unit, length in (("day", 86400), ("hour", 3600), ("minute", 60)):

@@ -1,0 +1,71 @@
+"""Reads what services, hosts and volumes use. `swarm stats` and swarm_stats_info both call it."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Sequence
+
+from ..api.client import Client
+from ..api.errors import ApiError, ClientError
+from ..api.levels import lacks_call
+from ..api.schema import UsageReport
+from ..rules import levels
+from ..rules.typed_times import parse_time
+from ..rules.values import SECOND
+
+PATH = "/swarm-agent/v1/usage"
+SERVICES, REQUESTS, HOSTS, VOLUMES = "services", "requests", "hosts", "volumes"
+DEFAULT_SINCE = "24h"
+LONGEST = 31 * 86400  # seconds
+FINE_POINTS = 750  # a month in hours
+
+
+def parse_since(typed: str) -> int:
+    """Return how many seconds ago a typed time is. Raises ClientError."""
+    now = time.time()
+    try:
+        seconds = round(now - parse_time(typed, now).start / SECOND)
+    except ValueError as error:
+        raise ClientError(str(error)) from None
+    if seconds <= 0:
+        raise ClientError(f"{typed!r} is not in the past")
+    if seconds > LONGEST:
+        raise ClientError(f"{typed!r} is too long ago: hosts keep their usage for 31 days")
+    return seconds
+
+
+def read_usage(
+    client: Client, parts: Sequence[str], seconds: int = 0, points: int = 0, stack: str = "", names: Sequence[str] = ()
+) -> UsageReport:
+    """Return the present figures, and with `seconds` their history in about `points` steps. Raises ClientError."""
+    query = {"of": ",".join(parts), "seconds": seconds, "points": points}
+    try:
+        report: UsageReport = client.get(PATH, **query, stack=stack or None, names=",".join(names) or None)
+    except ApiError as error:
+        if lacks_call(client, error, levels.USAGE):
+            raise ClientError("the manager runs a release before 0.10", remedy="see `swarm upgrade`") from None
+        raise
+    return report
+
+
+def read_named_usage(
+    client: Client, part: str, seconds: int, points: int, stack: str, names: Sequence[str], project: str = ""
+) -> UsageReport:
+    """Like `read_usage` for one part, but each name must be known. It may omit the prefix of `stack` or `project`."""
+    prefix = "" if part == HOSTS else stack or project
+    meanings = {name: [f"{prefix}_{name.replace('.', '-')}", f"{prefix}_{name}", name] for name in names}
+    asked = {it for options in meanings.values() for it in (options if prefix else options[-1:])}
+    report = read_usage(client, [part], seconds, points, stack, [] if part == HOSTS else sorted(asked))
+    if not names:
+        return report
+    rows = report["Hosts"] if part == HOSTS else report["Volumes"] if part == VOLUMES else report["Services"]
+    known, chosen = {row["Name"] for row in rows}, set()
+    for name, options in meanings.items():
+        if not (found := [it for it in options if it in known]):
+            kind = {HOSTS: "host", VOLUMES: "managed volume"}.get(part, "service")
+            where = f" in stack {stack}" if stack else ""
+            raise ClientError("; ".join([f"no {kind} {name}{where} has figures in this time", *report["Missing"]]))
+        chosen.add(found[0])
+    rows[:] = [row for row in rows if row["Name"] in chosen]
+    report["Disks"] = [disk for disk in report["Disks"] if disk["Host"] in chosen]
+    return report

@@ -12,7 +12,6 @@ from playwright.sync_api import expect
 
 from swarm_agent.model.objects import Node, Service, Task
 from swarm_agent.model.requests import InitRequest
-from swarm_agent.model.service.ends import EndCause, EndFacts, EndRecord
 from swarm_agent.model.stack.deployments import Deployment, DeploymentResult
 from swarm_agent.model.stack.usage import DAY, DiskUse, HostUsage, Subject, SubjectKind, TaskUse, name_subject
 from swarm_agent.model.times import SECOND, rfc3339
@@ -26,7 +25,8 @@ WEB, DISK = "shop_web0", Subject(SubjectKind.DISK, "", "/var/lib/docker")
 COUNT_PIXELS = """(canvas, name) => {
     const wanted = getComputedStyle(canvas).getPropertyValue(name).match(/\\w\\w/g).map(it => parseInt(it, 16));
     const {data} = canvas.getContext("2d").getImageData(0, 0, canvas.width, canvas.height);
-    return data.filter((_, at) => at % 4 == 0 && wanted.every((value, part) => Math.abs(data[at + part] - value) < 9)).length;
+    const matches = at => wanted.every((value, part) => Math.abs(data[at + part] - value) < 9);
+    return data.filter((_, at) => at % 4 == 0 && matches(at)).length;
 }"""
 
 
@@ -43,6 +43,8 @@ def measure(subjects, now):
     }
     requests = hold(0, requests=int(600 * wave), server_errors=3, latency=(0, 100, int(400 * wave), 90, *[1] * 9))
     measured[subjects[0]._replace(kind=SubjectKind.ROUTE)] = requests
+    if 4 < age <= 4 + 1 / 24:
+        measured[subjects[0]._replace(kind=SubjectKind.KILL)] = hold(512 * MIB, seconds=1)
     return measured | {Subject(SubjectKind.HOST): hold(int(1200 * MIB * wave), cpu=9000), DISK: hold(10**10)}
 
 
@@ -62,8 +64,6 @@ async def door(request, tmp_path):
 
         def add_past(tx):
             tx.update(with_agent(tx.get(Node, NODE_ID)))
-            facts = EndFacts(cause=EndCause.MEMORY_LIMIT, memory_limit=512 * MIB)
-            tx.create(EndRecord(id="e", service=WEB, stack="shop", facts=facts, ended_at=days_ago(2)))
             tx.now = days_ago(5)
             tx.create(Deployment(id="d", stack="shop", number=7, commit="abcdef12", result=DeploymentResult.SUCCEEDED))
 

@@ -32,6 +32,7 @@ def shop(lab, tmp_path_factory):
     project = RemoteProject(first, folder / "shop", laptop(lab, folder, first))
     project.write("compose.yaml", PROJECT % 1)
     project.deploy()
+    project.type("swarm exec -T db dd if=/dev/urandom of=/data/file bs=1000000 count=5")
     return project
 
 
@@ -94,6 +95,23 @@ def test_a_peak_between_two_samples_gives_advice_and_fails_no_check(shop):
     assert "advice: a task of shop_web has reached 2" in shop.type("swarm status --check")
 
 
+def test_a_task_that_is_killed_at_its_start_shows_its_limit_and_a_mark(shop):
+    options = [
+        "--detach",
+        "--name",
+        "greedy",
+        "--limit-memory",
+        "32m",
+        "--restart-condition",
+        "none",
+        "--entrypoint",
+        "python3",
+    ]
+    shop.manager.docker("service", "create", *options, "whoami", "-c", "b'x' * 10**8")
+    [mark] = eventually(lambda: read_stats(shop, "greedy")["Services"][0]["Marks"], timeout=60)
+    assert mark["Kind"] == "kill" and "greedy" in mark["Text"]
+    assert "for lack of" in mark["Text"] or read_stats(shop, "greedy")["Services"][0]["Peak"] >= 32 * MIB
+
+
 def test_a_volume_has_its_size(shop):
-    shop.type("swarm exec -T db dd if=/dev/urandom of=/data/file bs=1000000 count=5")
     eventually(lambda: (read_stats(shop, "--volumes data")["Volumes"][0]["Used"] or 0) > 5 * 10**6, timeout=400)

@@ -36,9 +36,9 @@ HOSTS_AT_ONCE = 32
 POINTS, MOST_POINTS, MOST_NAMES = 30, 1000, 60
 PARAMETERS = ("of", "seconds", "points", "stack", "names", "node")
 KINDS = {
-    "services": {SubjectKind.SERVICE},
-    "requests": {SubjectKind.SERVICE, SubjectKind.ROUTE},
-    "hosts": {SubjectKind.HOST, SubjectKind.DISK},
+    "services": {SubjectKind.SERVICE, SubjectKind.KILL},
+    "requests": {SubjectKind.SERVICE, SubjectKind.KILL, SubjectKind.ROUTE},
+    "hosts": {SubjectKind.HOST, SubjectKind.KILL, SubjectKind.DISK},
     "volumes": {SubjectKind.VOLUME},
 }
 

@@ -16,7 +16,10 @@ from msgspec.structs import replace
 
 from swarm_agent.identity.state import StateFolder
 from swarm_agent.images.upkeep import CONTAINERD
+from swarm_agent.model import times
 from swarm_agent.model.routing.traffic import STEP
+from swarm_agent.model.service.ends import OF_MEMORY, EndCause
+from swarm_agent.model.specs import read_memory_limit
 from swarm_agent.model.stack.usage import (
     DAY,
     HOUR,
@@ -30,6 +33,7 @@ from swarm_agent.model.stack.usage import (
     Window,
     name_subject,
 )
+from swarm_agent.model.times import seconds_between
 from swarm_agent.usage.history import History
 from swarm_agent.worker.samples import Reading, Samples
 
@@ -62,9 +66,11 @@ class UsageRecorder:
         self._disks: dict[str, DiskUse] = {}
         self._growth: dict[str, int] = {}
         self._error = ""
+        self._began, self._killed = time.monotonic(), set[str]()
 
     def record_reading(self, reading: Reading) -> None:
         """After a stall, nobody knows when the counted work was done. So it leaves a gap."""
+        self._record_kills()
         seconds = round(reading.seconds)
         if not 0 < seconds <= MINUTE:
             return
@@ -86,6 +92,19 @@ class UsageRecorder:
         sizes = self._workload.volumes.list_sizes()
         measured |= {Subject(SubjectKind.VOLUME, "", name): hold(size) for name, size in sizes.items()}
         self._history.add(measured)
+
+    def _record_kills(self) -> None:
+        """The cluster's records of ends last only a week, and a task that dies at its start leaves no sample."""
+        worker = self._workload.worker
+        ends = {it.task_id: it.status for it in worker.statuses() if it.status.end and it.status.end.cause in OF_MEMORY}
+        for task_id in ends.keys() - self._killed:
+            status, task = ends[task_id], worker.task(task_id)
+            age = round(seconds_between(status.timestamp, times.now()))
+            if task is not None and status.end is not None and age <= time.monotonic() - self._began:
+                limit = read_memory_limit(task.spec) if status.end.cause == EndCause.MEMORY_LIMIT else 0
+                subject = name_subject(task.service_name, task.service_labels)._replace(kind=SubjectKind.KILL)
+                self._history.add({subject: Totals(-age, -age, 1, peak=limit)})
+        self._killed = set(ends)
 
     def record_requests(self, counts: Mapping[str, list[int]]) -> None:
         """`counts`: by service id, the requests, their two kinds of errors, and the latency buckets."""
@@ -122,6 +141,7 @@ class UsageRecorder:
         present = replace(present, disks=disks, volumes=self._workload.volumes.list_sizes())
         if question.window is None:
             return present
+        self._record_kills()
         await self.save()
         try:
             series = await asyncio.to_thread(self._history.read, question.window, question.now, question.selects)

@@ -7,17 +7,18 @@ from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 
-from swarm_agent.manager.ends.timeline import describe_record
+from swarm_agent.manager.ends.records import read_records
 from swarm_agent.manager.loss.memory import Measured
 from swarm_agent.manager.volumes.records import by_name
 from swarm_agent.model.objects import Node, Service, Task
 from swarm_agent.model.routing.traffic import BOUNDS
-from swarm_agent.model.service.ends import OF_MEMORY, EndCause, EndRecord
+from swarm_agent.model.service.ends import EndCause, EndRecord
 from swarm_agent.model.service.runs import is_run, stack_in
 from swarm_agent.model.specs import read_memory_limit
 from swarm_agent.model.stack.deployments import Deployment, DeploymentResult
 from swarm_agent.model.stack.usage import (
     HostUsage,
+    StoredSeries,
     Subject,
     SubjectKind,
     Totals,
@@ -28,8 +29,9 @@ from swarm_agent.model.stack.usage import (
     Window,
     name_subject,
 )
-from swarm_agent.model.times import SECOND, parse_rfc3339, rfc3339
+from swarm_agent.model.times import SECOND, rfc3339
 from swarm_agent.store.view import Reader
+from swarm_client.rules.words import format_count, format_memory
 
 from .traffic import estimate_quantile
 
@@ -90,7 +92,7 @@ class UsageCollector:
         for node in sorted(nodes, key=lambda it: it.display_name):
             self._add_host(view, node, measured)
         if question.window is not None:
-            self._add_marks(view)
+            self._mark_releases(view)
 
     def make_report(self) -> UsageReport:
         for sums, steps in self._series:
@@ -134,7 +136,9 @@ class UsageCollector:
         self._add_present(view, node, usage)
         for subject, steps in usage.series:
             is_volume = subject.kind is SubjectKind.VOLUME
-            if row := self._find_volume(view, subject.name) if is_volume else self._find(subject, node):
+            if subject.kind is SubjectKind.KILL:
+                self._add_kills(node, StoredSeries(subject, steps), host)
+            elif row := self._find_volume(view, subject.name) if is_volume else self._find(subject, node):
                 self._series.append((row.requests if subject.kind is SubjectKind.ROUTE else row.steps, steps))
 
     def _add_present(self, view: Reader, node: Node, usage: HostUsage) -> None:
@@ -151,33 +155,34 @@ class UsageCollector:
                 row.add_present(size)
                 row.host = node.display_name
 
-    def _add_marks(self, view: Reader) -> None:
+    def _add_kills(self, node: Node, series: StoredSeries, host: Collected | None) -> None:
+        service = self._find(series.subject._replace(kind=SubjectKind.SERVICE))
+        for number, kills in series.steps:
+            subject = f"{format_count(kills.seconds, 'task')} of {series.subject.name} on {node.display_name}"
+            reason = f"at the memory limit of {format_memory(kills.peak)}" if kills.peak else "for lack of memory"
+            text = f"{subject} {'was' if kills.seconds == 1 else 'were'} killed {reason}"
+            for row in filter(None, (service, host)):
+                row.marks.append(UsageMark(rfc3339(kills.first * SECOND), "kill", text))
+            if service is not None and kills.peak:
+                service.killed_at[number] = max(service.killed_at.get(number, 0), kills.peak)
+
+    def _mark_releases(self, view: Reader) -> None:
         since = rfc3339(self._window.start * SECOND)
         deployments = [it for it in view.all(Deployment) if it.created_at >= since]
-        ends = [it for it in view.all(EndRecord) if it.ended_at >= since]
         for (subject, _), row in self._rows.items():
             if subject.kind is SubjectKind.HOST:
-                own = [it for it in ends if it.host == row.host]
                 row.marks += _mark_deployments(deployments)
             elif subject.kind is SubjectKind.SERVICE:
-                own = [it for it in view.find(EndRecord, service=subject.name) if it.stack == subject.stack]
-                own = [it for it in own if it.ended_at >= since]
+                ends = [it for it in read_records(view, subject.name, subject.stack) if it.ended_at >= since]
                 of_stack = [it for it in deployments if it.stack == subject.stack]
-                row.marks += _mark_deployments(of_stack) if of_stack else _mark_updates(own)
-            else:
-                continue
-            for record in (it for it in own if it.facts.cause in OF_MEMORY):
-                row.marks += (it for it in _mark_kills(record) if it.time >= since)
-                if record.facts.cause is EndCause.MEMORY_LIMIT and subject.kind is SubjectKind.SERVICE:
-                    number = (parse_rfc3339(record.ended_at) // SECOND - self._window.start) // self._window.step
-                    row.killed_at[number] = max(row.killed_at.get(number, 0), record.facts.memory_limit)
+                row.marks += _mark_deployments(of_stack) if of_stack else _mark_updates(ends)
 
     def _make_row(self, subject: Subject, row: Collected) -> UsageRow:
         is_program = subject.kind in (SubjectKind.SERVICE, SubjectKind.HOST)
         series = self._make_series(row.steps, _OF_PROGRAMS if is_program else _OF_SIZES)
         series |= self._make_series(row.requests, _OF_REQUESTS) if row.requests else {}
         for number, limit in row.killed_at.items():  # a task that dies at its start leaves no sample
-            if number < self._window.count:
+            if 0 <= number < self._window.count:
                 series["Peak"][number] = max(series["Peak"][number] or 0, limit)
         peaks = [int(it) for it in (row.peak, *series.get("Peak", ())) if it is not None]
         return UsageRow(
@@ -208,16 +213,9 @@ def _mark_deployments(deployments: Sequence[Deployment]) -> Iterator[UsageMark]:
 def _mark_updates(records: Sequence[EndRecord]) -> Iterator[UsageMark]:
     """A service that Docker's client or swarm_service updates has no history, but its replaced tasks tell."""
     first_ends: dict[int, EndRecord] = {}
-    for record in sorted(records, key=lambda it: it.ended_at):
+    for record in records:
         if record.facts.cause in (EndCause.DEPLOYMENT, EndCause.ROLLBACK):
             first_ends.setdefault(record.spec_version, record)
     for record in first_ends.values():
         text = "rollback" if record.facts.cause is EndCause.ROLLBACK else "update"
         yield UsageMark(record.ended_at, "deployment", f"{text} of {record.service}")
-
-
-def _mark_kills(record: EndRecord) -> Iterator[UsageMark]:
-    """A record of several kills has only the times of the first and the last."""
-    if record.count > 1 and record.first_at < record.ended_at:
-        yield UsageMark(record.first_at, "kill", f"the first of {record.count} kills of {record.service} for memory")
-    yield UsageMark(record.ended_at, "kill", describe_record(record).text)

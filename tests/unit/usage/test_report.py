@@ -7,7 +7,6 @@ from swarm_agent.manager.loss.report import predict
 from swarm_agent.manager.loss.simulation import copy_of
 from swarm_agent.model.objects import FeatureLevel, Node
 from swarm_agent.model.service.depends_on import STACK
-from swarm_agent.model.service.ends import EndCause, EndFacts, EndRecord
 from swarm_agent.model.specs import Limits, ResourceRequirements
 from swarm_agent.model.stack.deployments import Deployment, DeploymentResult
 from swarm_agent.model.stack.usage import (
@@ -17,6 +16,7 @@ from swarm_agent.model.stack.usage import (
     HostUsage,
     SubjectKind,
     TaskUse,
+    Totals,
     UsageQuestion,
     choose_window,
 )
@@ -91,16 +91,14 @@ def test_the_requests_of_all_routers_add_up(hosts):
 
 def test_a_task_that_dies_before_its_first_sample_shows_its_limit_after_the_release_that_caused_it(hosts):
     hosts["a"].run(MINUTE, {WEB: hold(20 * MIB)})
-    hosts["a"].now += MINUTE
-    deployed, killed = (rfc3339((START + seconds) * SECOND) for seconds in (70, 80))
-    facts = EndFacts(cause=EndCause.MEMORY_LIMIT, memory_limit=64 * MIB)
-    record = EndRecord(id="e", service="shop_web", stack="shop", host="a", facts=facts, ended_at=killed)
+    hosts["a"].run(MINUTE, {WEB._replace(kind=SubjectKind.KILL): Totals(-40, -40, 1, peak=64 * MIB)})
+    deployed = rfc3339((START + 70) * SECOND)
     entry = Deployment(id="d", stack="shop", number=7, result=DeploymentResult.FAILED, created_at=deployed)
-    [row] = report(hosts, 2 * MINUTE, record, entry, replace(entry, id="other", stack="blog"), points=2).services
+    [row] = report(hosts, 2 * MINUTE, entry, replace(entry, id="other", stack="blog"), points=2).services
     assert row.series["Peak"] == [20 * MIB, 64 * MIB]
     assert [mark.text for mark in row.marks] == [
         "deployment 7 of shop: failed",
-        "shop_web on a was killed at its memory limit of 64 MiB",
+        "1 task of shop_web on a was killed at the memory limit of 64 MiB",
     ]
 
 

@@ -27,6 +27,7 @@ STEPS = (MINUTE, 2 * MINUTE, 5 * MINUTE, 10 * MINUTE, 30 * MINUTE, HOUR, 2 * HOU
 class SubjectKind(enum.StrEnum):
     SERVICE = "service"  # its tasks on one host
     ROUTE = "route"  # a service's requests through one router
+    KILL = "kill"  # a service's kills for memory; `seconds` counts them, and `peak` is the limit that was reached
     HOST = "host"
     DISK = "disk"
     VOLUME = "volume"

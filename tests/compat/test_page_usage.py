@@ -13,7 +13,7 @@ from playwright.sync_api import expect
 from swarm_agent.model.objects import Node, Service, Task
 from swarm_agent.model.requests import InitRequest
 from swarm_agent.model.stack.deployments import Deployment, DeploymentResult
-from swarm_agent.model.stack.usage import DAY, DiskUse, HostUsage, Subject, SubjectKind, TaskUse, name_subject
+from swarm_agent.model.stack.usage import DAY, DiskUse, HostUsage, SubjectKind, TaskUse, UsageSubject, name_subject
 from swarm_agent.model.times import SECOND, rfc3339
 from tests import simulated_page
 from tests.unit.api.kit import NODE_ID, http_engine, open_door
@@ -21,7 +21,7 @@ from tests.unit.usage.kit import MIB, hold, host_with_past, with_agent
 
 from .test_page_history import browse
 
-WEB, DISK = "shop_web0", Subject(SubjectKind.DISK, "", "/var/lib/docker")
+WEB, DISK = "shop_web0", UsageSubject(SubjectKind.DISK, "", "/var/lib/docker")
 COUNT_PIXELS = """(canvas, name) => {
     const wanted = getComputedStyle(canvas).getPropertyValue(name).match(/\\w\\w/g).map(it => parseInt(it, 16));
     const {data} = canvas.getContext("2d").getImageData(0, 0, canvas.width, canvas.height);
@@ -45,7 +45,7 @@ def measure(subjects, now):
     measured[subjects[0]._replace(kind=SubjectKind.ROUTE)] = requests
     if 4 < age <= 4 + 1 / 24:
         measured[subjects[0]._replace(kind=SubjectKind.KILL)] = hold(512 * MIB, seconds=1)
-    return measured | {Subject(SubjectKind.HOST): hold(int(1200 * MIB * wave), cpu=9000), DISK: hold(10**10)}
+    return measured | {UsageSubject(SubjectKind.HOST): hold(int(1200 * MIB * wave), cpu=9000), DISK: hold(10**10)}
 
 
 @pytest.fixture(params=[3, 80])

@@ -95,6 +95,11 @@ def test_a_peak_between_two_samples_gives_advice_and_fails_no_check(shop):
     assert "advice: a task of shop_web has reached 2" in shop.type("swarm status --check")
 
 
+def test_the_kill_of_a_child_process_is_marked(shop):
+    allocate(shop, 300 * MIB, 0, code=137)
+    eventually(lambda: "kill" in [it["Kind"] for it in read_stats(shop)["Services"][0]["Marks"]], timeout=60)
+
+
 def test_a_task_that_is_killed_at_its_start_shows_its_limit_and_a_mark(shop):
     options = [
         "--detach",

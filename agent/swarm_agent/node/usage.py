@@ -26,15 +26,15 @@ from swarm_agent.model.stack.usage import (
     MINUTE,
     DiskUse,
     HostUsage,
-    Subject,
     SubjectKind,
     Totals,
     UsageQuestion,
+    UsageSubject,
     Window,
     name_subject,
 )
 from swarm_agent.model.times import seconds_between
-from swarm_agent.usage.history import History
+from swarm_agent.usage.history import UsageHistory
 from swarm_agent.worker.samples import Reading, Samples
 
 from .workload import Workload
@@ -44,7 +44,7 @@ log = logging.getLogger(__name__)
 TREND_DAYS, FEWEST_DAYS = 7, 4
 
 
-def estimate_growth(history: History, now: int) -> dict[str, int]:
+def estimate_growth(history: UsageHistory, now: int) -> dict[str, int]:
     """Return the bytes by which each disk grows in a day. It is a median, so one large copy makes no trend."""
     week = Window((now // HOUR + 1) * HOUR - TREND_DAYS * DAY, DAY, TREND_DAYS)
     growth = {}
@@ -62,7 +62,7 @@ def estimate_growth(history: History, now: int) -> dict[str, int]:
 class UsageRecorder:
     def __init__(self, workload: Workload, samples: Samples, folder: StateFolder) -> None:
         self._workload, self._samples, self._folder = workload, samples, folder
-        self._history = History(folder.usage / "history.db")
+        self._history = UsageHistory(folder.usage / "history.db")
         self._disks: dict[str, DiskUse] = {}
         self._growth: dict[str, int] = {}
         self._error = ""
@@ -80,7 +80,7 @@ class UsageRecorder:
 
         busy = round(1000 * reading.cpu * seconds)
         host = hold(reading.memory)._replace(cpu=busy, net_in=reading.net_in, net_out=reading.net_out)
-        measured = {Subject(SubjectKind.HOST): host}
+        measured = {UsageSubject(SubjectKind.HOST): host}
         for task_id, use in reading.tasks.items():
             if (task := self._workload.worker.task(task_id)) is not None and task.service_name:
                 subject, cpu = name_subject(task.service_name, task.service_labels), round(1000 * use.cpu)
@@ -88,9 +88,15 @@ class UsageRecorder:
                 if subject in measured:  # replicas run in the same seconds
                     totals = totals.add(measured[subject])._replace(seconds=seconds)
                 measured[subject] = totals
-        measured |= {Subject(SubjectKind.DISK, "", path): hold(disk.used) for path, disk in self._disks.items()}
+                if use.kills:  # its main process has survived
+                    limit = read_memory_limit(task.spec)
+                    kills = Totals(
+                        -seconds // 2, -seconds // 2, use.kills, peak=limit * (not 0 < use.watermark < 0.99 * limit)
+                    )
+                    self._history.add({subject._replace(kind=SubjectKind.KILL): kills})
+        measured |= {UsageSubject(SubjectKind.DISK, "", path): hold(disk.used) for path, disk in self._disks.items()}
         sizes = self._workload.volumes.list_sizes()
-        measured |= {Subject(SubjectKind.VOLUME, "", name): hold(size) for name, size in sizes.items()}
+        measured |= {UsageSubject(SubjectKind.VOLUME, "", name): hold(size) for name, size in sizes.items()}
         self._history.add(measured)
 
     def _record_kills(self) -> None:
@@ -112,7 +118,7 @@ class UsageRecorder:
         for service_id in counts.keys() & names.keys():
             requests, client_errors, server_errors, *latency = counts[service_id]
             totals = Totals(-STEP, 0, STEP, requests=requests, client_errors=client_errors, server_errors=server_errors)
-            measured[Subject(SubjectKind.ROUTE, *names[service_id])] = totals._replace(latency=tuple(latency))
+            measured[UsageSubject(SubjectKind.ROUTE, *names[service_id])] = totals._replace(latency=tuple(latency))
         self._history.add(measured)
 
     async def run(self) -> None:

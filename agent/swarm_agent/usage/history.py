@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from swarm_agent.model.routing.traffic import BOUNDS
-from swarm_agent.model.stack.usage import HOUR, KEPT, MINUTE, StoredSeries, Subject, SubjectKind, Totals, Window
+from swarm_agent.model.stack.usage import HOUR, KEPT, MINUTE, StoredSeries, SubjectKind, Totals, UsageSubject, Window
 
 log = logging.getLogger(__name__)
 
@@ -45,14 +45,14 @@ first = min(first, excluded.first), last = max(last, excluded.last), peak = max(
 """
 
 
-class Period(NamedTuple):
+class UsagePeriod(NamedTuple):
     id: int
     first: int
     last: int
     shift: int
 
 
-class History:
+class UsageHistory:
     """`monotonic` and `wall` are the clocks. Any thread may call the methods."""
 
     def __init__(
@@ -65,11 +65,11 @@ class History:
         self._path, self._budget, self._monotonic, self._wall = path, budget, monotonic, wall
         self._origin = wall() - monotonic()
         self._began, self._period_id = self._now(), 0
-        self._pending: dict[int, dict[Subject, Totals]] = {}  # by the start of a minute
+        self._pending: dict[int, dict[UsageSubject, Totals]] = {}  # by the start of a minute
         self._expired_at = self._began - HOUR
         self._memory_lock, self._file_lock = threading.Lock(), threading.Lock()
 
-    def add(self, measured: Mapping[Subject, Totals]) -> None:
+    def add(self, measured: Mapping[UsageSubject, Totals]) -> None:
         """Note measurements whose times count from now, as -10 and 0. This never waits for the disk."""
         now = self._now()
         with self._memory_lock:
@@ -93,11 +93,11 @@ class History:
                     self._pending |= pending  # this drops at most the one reading that has come meanwhile
                 raise
 
-    def read(self, window: Window, now: int, wants: Callable[[Subject], bool]) -> list[StoredSeries]:
+    def read(self, window: Window, now: int, wants: Callable[[UsageSubject], bool]) -> list[StoredSeries]:
         """Return the saved series in a window. `now` is the present by the window's clock."""
         with self._open() as database:
             stored = database.execute("SELECT id, kind, stack, name FROM subjects")
-            subjects = {id_: Subject(SubjectKind(kind), stack, name) for id_, kind, stack, name in stored}
+            subjects = {id_: UsageSubject(SubjectKind(kind), stack, name) for id_, kind, stack, name in stored}
             series = {id_: StoredSeries(subject, []) for id_, subject in subjects.items() if wants(subject)}
             routes = {id_ for id_, it in series.items() if it.subject.kind is SubjectKind.ROUTE}
             for period in self._place_periods(database, now):
@@ -126,7 +126,7 @@ class History:
                     self._period_id = 0
                 raise
 
-    def _write(self, database: sqlite3.Connection, pending: Mapping[int, Mapping[Subject, Totals]]) -> None:
+    def _write(self, database: sqlite3.Connection, pending: Mapping[int, Mapping[UsageSubject, Totals]]) -> None:
         now = self._now()
         with database:
             self._make_room(database, now)
@@ -149,7 +149,7 @@ class History:
             unused = "NOT EXISTS (SELECT 1 FROM steps WHERE length = ? AND period = periods.id)"
             database.execute(f"DELETE FROM periods WHERE id != ? AND {unused}", (self._period_id, HOUR))
 
-    def _place_periods(self, database: sqlite3.Connection, now: int) -> Iterator[Period]:
+    def _place_periods(self, database: sqlite3.Connection, now: int) -> Iterator[UsagePeriod]:
         """Yield the periods with their shifts to the asker's clock. One that is out of order had a wrong clock, and
         is put right before the next."""
         own_shift = _ignore_small(now - self._now())
@@ -170,12 +170,12 @@ def _ignore_small(shift: int) -> int:
     return shift if abs(shift) > SAME_TIME else 0
 
 
-def _list_periods(database: sqlite3.Connection) -> list[Period]:
+def _list_periods(database: sqlite3.Connection) -> list[UsagePeriod]:
     """Return the newest first."""
-    return [Period(*row) for row in database.execute("SELECT * FROM periods ORDER BY id DESC")]
+    return [UsagePeriod(*row) for row in database.execute("SELECT * FROM periods ORDER BY id DESC")]
 
 
-def _identify(database: sqlite3.Connection, subject: Subject) -> int:
+def _identify(database: sqlite3.Connection, subject: UsageSubject) -> int:
     names = subject.kind.value, subject.stack, subject.name
     if row := database.execute("SELECT id FROM subjects WHERE (kind, stack, name) = (?, ?, ?)", names).fetchone():
         return int(row[0])
@@ -195,7 +195,7 @@ def _make_totals(figures: list[int]) -> Totals:
 
 
 def _select_steps(
-    database: sqlite3.Connection, period: Period, window: Window, ids: Collection[int], sums: Collection[str]
+    database: sqlite3.Connection, period: UsagePeriod, window: Window, ids: Collection[int], sums: Collection[str]
 ) -> Iterator[tuple[int, ...]]:
     """Yield a subject's id, the number of a step of the window, and the figures. A stored step counts by its middle."""
     if not ids or period.last + period.shift < window.start:

@@ -25,6 +25,8 @@ STEP = 10  # seconds
 MAX_SAMPLES = 360
 MAX_TASKS = 1000  # tasks beyond this number get no series
 DATA_ROOT = Path("/var/lib/docker")  # the engine's default
+PAGE = os.sysconf("SC_PAGE_SIZE")
+HUGE_PAGE = PAGE * PAGE // 8
 CGROUPS = Path("/sys/fs/cgroup")
 _VIRTUAL = ("lo", "docker", "br-", "veth", "sw", "wg")  # their traffic is also counted on another interface
 
@@ -38,6 +40,7 @@ class Counters(NamedTuple):
     disk: float  # percent of the file system in use
     net_in: int
     net_out: int
+    huge_faults: int = 0  # page faults that have got a huge page
 
 
 class Usage(NamedTuple):
@@ -47,6 +50,7 @@ class Usage(NamedTuple):
     memory: int
     inactive: int = 0  # file cache that `memory` leaves out
     active: int = 0  # file cache that it includes
+    faults: int = 0  # page faults so far
 
 
 class TaskReading(NamedTuple):
@@ -57,6 +61,8 @@ class TaskReading(NamedTuple):
     cpu: float  # seconds
     net_in: int
     net_out: int
+    kills: int = 0  # processes, for lack of memory
+    watermark: int = 0
 
 
 class Reading(NamedTuple):
@@ -94,7 +100,8 @@ def host_counters(data_root: Path = DATA_ROOT) -> Counters:
             net_in, net_out = net_in + int(numbers[0]), net_out + int(numbers[8])
     idle = ticks[3] + ticks[4]
     in_use = int(memory["MemTotal"]) - int(memory["MemAvailable"])
-    return Counters(sum(ticks) - idle, sum(ticks), in_use * 1024, used, net_in, net_out)
+    huge_faults = _find_count(_read("/proc/vmstat"), "\nthp_fault_alloc")
+    return Counters(sum(ticks) - idle, sum(ticks), in_use * 1024, used, net_in, net_out, huge_faults)
 
 
 def cgroup_files(text: str, root: Path = CGROUPS) -> tuple[Path, Path]:
@@ -119,10 +126,23 @@ def container_usage(folders: tuple[Path, Path]) -> Usage:
         seconds = int(_read(cpu / "cpuacct.usage")) / 1e9
         used, prefix = int(_read(memory / "memory.usage_in_bytes")), "\ntotal_"
     stat = _read(memory / "memory.stat")
-    inactive, active = (
-        int(stat.partition(f"{prefix}{name} ")[2].partition("\n")[0] or 0) for name in ("inactive_file", "active_file")
+    inactive, active, faults = (
+        _find_count(stat, prefix + name) for name in ("inactive_file", "active_file", "pgfault")
     )
-    return Usage(seconds, max(used - inactive, 0), inactive, active)
+    return Usage(seconds, max(used - inactive, 0), inactive, active, faults)
+
+
+def _find_count(text: str, name: str) -> int:
+    return int(text.partition(f"{name} ")[2].partition("\n")[0] or 0)
+
+
+def count_kills(folders: tuple[Path, Path]) -> int:
+    """Return how many of a container's processes the kernel has killed for memory."""
+    cpu, memory = folders
+    try:
+        return _find_count(_read(memory / ("memory.events" if cpu == memory else "memory.oom_control")), "\noom_kill")
+    except FileNotFoundError:
+        return 0
 
 
 def read_watermark(folders: tuple[Path, Path]) -> int:
@@ -190,20 +210,28 @@ class _SampledTask:
     before: Usage = _NOTHING
     traffic: tuple[int, int] = (0, 0)
     watermark: int = 0
+    kills: int = 0
     pressure: int = 0  # see TaskUse
     cpu: float | None = None  # percent of one processor in the last step
 
-    def read(self) -> TaskReading:
-        """The kernel's watermark shows a peak between two readings, if it is the container's highest so far."""
+    def read(self, huge_faults: int) -> TaskReading:
+        """The kernel's watermark shows a peak between two readings, if it is the container's highest so far.
+
+        It includes files that were written and deleted meanwhile. But a program gets memory only through page faults,
+        so these limit the peak. `huge_faults` are those of the whole host since the last reading."""
         usage, watermark, traffic = container_usage(self.folders), read_watermark(self.folders), read_traffic(self.pid)
         before, peak, pressure = self.before, usage.memory, usage.memory - usage.active
         if watermark > self.watermark:
-            peak = max(peak, watermark - max(before.inactive, usage.inactive))
-            pressure = max(pressure, watermark - max(it.inactive + it.active for it in (before, usage)))
+            most = before.memory + (usage.faults - before.faults) * PAGE + huge_faults * HUGE_PAGE
+            peak = max(peak, min(most, watermark - max(before.inactive, usage.inactive)))
+            cache = max(it.inactive + it.active for it in (before, usage))
+            pressure = max(pressure, min(most - before.active, watermark - cache))
+        kills = count_kills(self.folders) - self.kills
+        self.kills += kills
         net_in, net_out = (max(new - old, 0) for new, old in zip(traffic, self.traffic, strict=True))
         self.before, self.traffic, self.watermark = usage, traffic, watermark
         self.pressure = max(self.pressure, pressure)
-        return TaskReading(usage.memory, peak, max(usage.cpu - before.cpu, 0), net_in, net_out)
+        return TaskReading(usage.memory, peak, max(usage.cpu - before.cpu, 0), net_in, net_out, kills, watermark)
 
 
 class Samples:
@@ -235,7 +263,7 @@ class Samples:
         when the host's files are not as expected."""
         host, before, seconds = host_counters(self._data_root()), self._before, max(now - self._at, 0.001)
         self._before, self._at = host, now
-        readings = self._read_tasks(_select_pids(tasks), seconds)
+        readings = self._read_tasks(_select_pids(tasks), seconds, host.huge_faults - (before or host).huge_faults)
         if before is None:
             return None
         share = (host.busy - before.busy) / max(host.total - before.total, 1)
@@ -246,18 +274,18 @@ class Samples:
         )
         return Reading(seconds, share, host.memory, net_in, net_out, readings)
 
-    def _read_tasks(self, pids: Mapping[str, int], seconds: float) -> dict[str, TaskReading]:
+    def _read_tasks(self, pids: Mapping[str, int], seconds: float, huge_faults: int) -> dict[str, TaskReading]:
         self._sampled = {id_: task for id_, task in self._sampled.items() if task.pid == pids.get(id_)}
         readings = {}
         for task_id, pid in pids.items():
             with contextlib.suppress(*_GONE):
                 if task := self._sampled.get(task_id):
-                    reading = readings[task_id] = task.read()
+                    reading = readings[task_id] = task.read(huge_faults)
                     task.cpu = 100 * reading.cpu / seconds
                     task.series.add(cpu=task.cpu, memory=reading.memory)
                 elif len(self._sampled) < MAX_TASKS:
                     task = _find_task(pid)
-                    reading, self._sampled[task_id] = task.read(), task
+                    reading, self._sampled[task_id] = task.read(huge_faults), task
                     if _read_age(pid) <= 2 * STEP:
                         readings[task_id] = reading
                     else:  # nobody knows when it has used what its counters show

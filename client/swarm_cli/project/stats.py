@@ -11,8 +11,8 @@ from typing import Any
 from swarm_cli.arguments import Commands, add_format, add_needless, add_verb
 from swarm_cli.output import Output
 from swarm_cli.session import Session
-from swarm_client.api.errors import ClientError
 from swarm_client.api.schema import UsageReport, UsageRow
+from swarm_client.compose.nodes import ComposeError
 from swarm_client.operations import usage
 from swarm_client.rules.words import format_age, format_memory, format_percent, format_size, parse_stamp
 
@@ -90,7 +90,7 @@ def _choose_stack(options: argparse.Namespace, output: Output) -> tuple[str, str
         return "", ""
     if is_named:
         return find_stack(options)[0], ""
-    with contextlib.suppress(ClientError):  # outside of a project, names are full ones
+    with contextlib.suppress(ComposeError):  # outside of a project, names are full ones
         return "", find_stack(options)[0] if options.names else ""
     return "", ""
 

@@ -69,7 +69,7 @@ def test_three_hosts_are_columns_with_the_names_of_their_tasks() -> None:
     assert titles.split("●")[1:] == [" no host yet       ", " host1 leader      ", " host2             ", " host3 down"]
     assert "web7.3(pending)" in narrow[narrow.index(titles) + 1]
     rows = wide[wide.index(next(line for line in wide if line.startswith("SERVICE"))) :]
-    assert rows[1].split() == ["web7", "2/3", "nginx:1.27", "8080→80", "2", "h", "ago"], "what needs attention is first"
+    assert rows[1].split() == ["web7", "2/3", "-", "-", "nginx:1.27", "8080→80", "2", "h", "ago"], "the worst is first"
     assert [row.split()[0] for row in rows[2:4]] == ["web0", "web1"] and len(rows) == 11
 
 

@@ -7,7 +7,7 @@ import pytest
 
 from swarm_agent.model.objects import Node
 from swarm_agent.model.service.depends_on import STACK
-from swarm_agent.model.stack.usage import DAY, HOUR, DiskUse, HostUsage, Subject, SubjectKind, TaskUse
+from swarm_agent.model.stack.usage import DAY, HOUR, DiskUse, HostUsage, SubjectKind, TaskUse, UsageSubject
 from tests.unit.api.keyed_kit import API, open_keyed
 from tests.unit.api.kit import NODE_ID, make_node
 from tests.unit.status import kit
@@ -23,9 +23,9 @@ async def measured(swarm, tmp_path):
     always = {
         service("api"): hold(300 * MIB),
         service("api", "blog"): hold(700 * MIB),
-        Subject(SubjectKind.HOST): hold(MIB),
+        UsageSubject(SubjectKind.HOST): hold(MIB),
     }
-    always |= {Subject(SubjectKind.VOLUME, "", name): hold(5 * 10**6) for name in ("shop_data", "blog_data")}
+    always |= {UsageSubject(SubjectKind.VOLUME, "", name): hold(5 * 10**6) for name in ("shop_data", "blog_data")}
     host.run(2 * DAY, always | {service("old"): hold(2000 * MIB)}, HOUR)
     host.run(DAY, always, HOUR)
     tasks = {"shop_api-task": TaskUse(100 * MIB, 12.5, 0), "blog_api-task": TaskUse(200 * MIB, 0, 0)}
@@ -64,6 +64,9 @@ async def test_a_short_name_means_the_projects_service_even_if_that_is_removed(s
     told = await shop("stats old --since 3d")
     assert told.startswith("shop_old: now -, peak 1.95 GiB\n") and told.splitlines()[-1].split()[3:] == ["-"] * 5
     assert "blog_api: now 200 MiB" in await shop("stats blog_api")
+    (shop.folder / "compose.yaml").unlink()
+    assert "blog_api: now 200 MiB" in await shop("stats blog_api")
+    assert "stack typo has no service" in await shop("stats -p typo", code=1)
     assert "no service blog_api in stack shop" in await shop("stats -p shop blog_api", code=1)
 
 

@@ -33,4 +33,4 @@ async def test_each_service_counts_as_what_it_does(objects, sentence, cells):
     await store.update(lambda tx: [tx.create(one) for one in (make_node("n1", "host1"), *objects)])
     list(tracker.load(store.view(), [], now=NOW, has_leader=True))
     rows = msgspec.to_builtins(tracker.state(NOW).services).values()
-    assert (tracker.summary.text, {row(one, NOW)[1].plain for one in rows}) == (sentence, cells)
+    assert (tracker.summary.text, {row(one, NOW, {})[1].plain for one in rows}) == (sentence, cells)

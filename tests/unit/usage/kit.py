@@ -6,15 +6,15 @@ from msgspec.structs import replace
 
 from swarm_agent.model import levels
 from swarm_agent.model.objects import AgentDescription
-from swarm_agent.model.stack.usage import DAY, HOUR, MINUTE, HostUsage, Subject, SubjectKind, Totals
-from swarm_agent.usage.history import BUDGET, History
+from swarm_agent.model.stack.usage import DAY, HOUR, MINUTE, HostUsage, SubjectKind, Totals, UsageSubject
+from swarm_agent.usage.history import BUDGET, UsageHistory
 
 MIB = 1 << 20
 START = 1_800_000_000 // DAY * DAY
 
 
 def service(name, stack="shop"):
-    return Subject(SubjectKind.SERVICE, stack, f"{stack}_{name}" if stack else name)
+    return UsageSubject(SubjectKind.SERVICE, stack, f"{stack}_{name}" if stack else name)
 
 
 def hold(size, seconds=MINUTE, **figures):
@@ -36,7 +36,7 @@ class MeasuredHost:
 
     def boot(self):
         booted = self.now
-        self.history = History(self.path, self.budget, lambda: self.now - booted, lambda: self.now + self.error)
+        self.history = UsageHistory(self.path, self.budget, lambda: self.now - booted, lambda: self.now + self.error)
 
     def run(self, seconds, measured, every=MINUTE):
         """Add the minute that `measured` describes, or that it returns for a time, once in each interval."""

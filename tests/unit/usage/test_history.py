@@ -4,14 +4,14 @@ import sqlite3
 
 import pytest
 
-from swarm_agent.model.stack.usage import DAY, HOUR, KEPT, LONGEST, MINUTE, Subject, SubjectKind, choose_window
+from swarm_agent.model.stack.usage import DAY, HOUR, KEPT, LONGEST, MINUTE, SubjectKind, UsageSubject, choose_window
 from swarm_agent.node.usage import estimate_growth
 from swarm_agent.usage.history import BUDGET
 
 from .kit import MIB, MeasuredHost, hold, service
 
 WEB, YEAR = service("web"), 365 * DAY
-DISK = Subject(SubjectKind.DISK, "", "/var/lib/docker")
+DISK = UsageSubject(SubjectKind.DISK, "", "/var/lib/docker")
 
 
 @pytest.fixture

@@ -7,6 +7,7 @@ from swarm_agent.manager.loss.report import predict
 from swarm_agent.manager.loss.simulation import copy_of
 from swarm_agent.model.objects import FeatureLevel, Node
 from swarm_agent.model.service.depends_on import STACK
+from swarm_agent.model.service.ends import EndCause, EndFacts, EndRecord
 from swarm_agent.model.specs import Limits, ResourceRequirements
 from swarm_agent.model.stack.deployments import Deployment, DeploymentResult
 from swarm_agent.model.stack.usage import (
@@ -18,6 +19,7 @@ from swarm_agent.model.stack.usage import (
     TaskUse,
     Totals,
     UsageQuestion,
+    UsageSubject,
     choose_window,
 )
 from swarm_agent.model.times import SECOND, rfc3339
@@ -62,6 +64,36 @@ def test_replicas_add_up_and_the_peak_is_that_of_one_task(hosts):
     assert (row.series["Used"], row.series["CPU"], row.peak) == ([160 * MIB], [150], 100 * MIB)
 
 
+def test_hosts_that_sample_at_other_moments_do_not_lower_the_sum(hosts):
+    for host, offset in zip(hosts.values(), (0, 3, 7), strict=True):
+        host.now += offset
+        host.run(190, {WEB: hold(100 * MIB, 10, cpu=5000)}, every=10)
+    [row] = report(hosts, 3 * MINUTE, points=3).services
+    assert (row.series["Used"], row.series["CPU"]) == ([300 * MIB] * 3 + [None], [150] * 3 + [None])
+    assert row.series["Peak"] == [100 * MIB] * 4
+
+
+def test_a_volume_that_two_hosts_have_during_its_move_counts_once(hosts):
+    for name in "ab":
+        hosts[name].run(MINUTE, {UsageSubject(SubjectKind.VOLUME, "", "data"): hold(100 * MIB)})
+    assert report(hosts, MINUTE).volumes[0].series["Used"] == [100 * MIB]
+
+
+def test_an_update_is_marked_unless_a_deployment_has_made_it(hosts):
+    hosts["a"].run(10 * MINUTE, {WEB: hold(MIB)})
+    began, during, ended, later = (rfc3339((START + seconds) * SECOND) for seconds in (10, 20, 30, 300))
+    entry = Deployment(
+        id="d", stack="shop", number=7, result=DeploymentResult.SUCCEEDED, created_at=began, updated_at=ended
+    )
+    end = EndRecord(service="shop_web", stack="shop", facts=EndFacts(cause=EndCause.DEPLOYMENT))
+    ends = [replace(end, id=at, ended_at=at, spec_version=number) for number, at in enumerate((during, later))]
+    [row] = report(hosts, 10 * MINUTE, entry, *ends).services
+    assert [(it.time, it.text) for it in row.marks] == [
+        (began, "deployment 7 of shop: succeeded"),
+        (later, "update of shop_web"),
+    ]
+
+
 def test_a_task_that_moves_within_a_step_counts_once(hosts):
     hosts["a"].run(20 * MINUTE, {WEB: hold(100 * MIB)})
     hosts["b"].now += 25 * MINUTE
@@ -98,7 +130,7 @@ def test_a_task_that_dies_before_its_first_sample_shows_its_limit_after_the_rele
     assert row.series["Peak"] == [20 * MIB, 64 * MIB]
     assert [mark.text for mark in row.marks] == [
         "deployment 7 of shop: failed",
-        "1 task of shop_web on a was killed at the memory limit of 64 MiB",
+        "1 process of shop_web on a was killed at the memory limit of 64 MiB",
     ]
 
 

@@ -93,12 +93,16 @@ def test_the_kernels_watermark_shows_a_peak_between_two_samples_without_the_file
     )
     prefix = "total_" if version == 1 else ""
 
-    def take(now, used, watermark):
+    def take(now, used, watermark, faults=None, kills=0):
         for folder in folders:
             folder.mkdir(parents=True, exist_ok=True)
         (folders[0] / "cpuacct.usage").write_text("0")
         (folders[0] / "cpu.stat").write_text("usage_usec 0\n")
-        (folders[1] / "memory.stat").write_text(f"cache 0\n{prefix}inactive_file 100\n{prefix}active_file 50\n")
+        (folders[1] / "memory.stat").write_text(
+            f"cache 0\n{prefix}inactive_file 100\n{prefix}active_file 50\n{prefix}pgfault {faults or now}\n"
+        )
+        kill_counts = f"oom_kill_disable 0\nunder_oom 0\noom_kill {kills}\n"
+        (folders[1] / ("memory.oom_control" if version == 1 else "memory.events")).write_text(kill_counts)
         for name, value in zip(names, (used, watermark), strict=True):
             (folders[1] / name).write_text(str(value))
         return taken.take(now, tasks)
@@ -107,7 +111,10 @@ def test_the_kernels_watermark_shows_a_peak_between_two_samples_without_the_file
     tasks, taken = [TaskStatusUpdate("t", status)], Samples(list)
     monkeypatch.setattr(samples, "cgroup_files", lambda _text: folders)
     monkeypatch.setattr(samples, "_read_age", lambda _pid: 3600)
+    monkeypatch.setattr(samples, "HUGE_PAGE", 0)  # other programs of this machine get them
     take(0, 300, 700)  # a peak from before the agent's start has no time
     peaks = [take(now, 300, watermark).tasks["t"].peak for now, watermark in ((10, 700), (20, 1000), (30, 1000))]
     assert peaks == [200, 900, 200]
     assert taken.read_present(tasks).tasks == {"t": (200, 0, 850)}
+    assert take(40, 300, 10**8, faults=30).tasks["t"].peak == 200, "a deleted file causes no page faults"
+    assert [take(now, 300, 10**8, kills=2).tasks["t"].kills for now in (50, 60)] == [2, 0]

@@ -33,7 +33,7 @@ class SubjectKind(enum.StrEnum):
     VOLUME = "volume"
 
 
-class Subject(NamedTuple):
+class UsageSubject(NamedTuple):
     """What a series is about. It has names and no ids, so it outlives deployments."""
 
     kind: SubjectKind
@@ -41,9 +41,9 @@ class Subject(NamedTuple):
     name: str = ""
 
 
-def name_subject(service: str, labels: Mapping[str, str]) -> Subject:
+def name_subject(service: str, labels: Mapping[str, str]) -> UsageSubject:
     """Return the subject of a service's tasks. The commands of `swarm run` share one beside their service."""
-    return Subject(SubjectKind.SERVICE, stack_in(labels), f"{labels[RUN_OF]}:run" if RUN_OF in labels else service)
+    return UsageSubject(SubjectKind.SERVICE, stack_in(labels), f"{labels[RUN_OF]}:run" if RUN_OF in labels else service)
 
 
 class Totals(NamedTuple):
@@ -104,7 +104,7 @@ class UsageQuestion(msgspec.Struct, frozen=True):
     stacks: frozenset[str] | None = None
     names: frozenset[str] = frozenset()
 
-    def selects(self, subject: Subject) -> bool:
+    def selects(self, subject: UsageSubject) -> bool:
         """Hosts do not know the stacks of volumes, so the manager checks those again."""
         is_of_stack = self.stacks is None or subject.stack in self.stacks or subject.kind is SubjectKind.VOLUME
         return subject.kind in self.kinds and is_of_stack and (not self.names or subject.name in self.names)
@@ -113,7 +113,7 @@ class UsageQuestion(msgspec.Struct, frozen=True):
 class StoredSeries(NamedTuple):
     """`steps` has the number of each step in the window. A number may occur several times."""
 
-    subject: Subject
+    subject: UsageSubject
     steps: list[tuple[int, Totals]]
 
 

@@ -9,7 +9,7 @@ import os
 from collections.abc import Collection
 from pathlib import Path
 
-STATE_FOLDERS = ("certificates", "images", "raft", "router", "worker")
+STATE_FOLDERS = ("certificates", "images", "raft", "router", "usage", "worker")
 STATE_FILES = ("state.json", "state.json.new", "raft-keys.json", "raft-keys.json.new")
 ORIGINALS = "swarm-originals"  # see moved_data.py
 _OWN_PREFIXES = ("swarm-reserve", "swarm-notes", ".swarm-agent-", ORIGINALS)

@@ -56,15 +56,20 @@ def read_named_usage(
     meanings = {name: [f"{prefix}_{name.replace('.', '-')}", f"{prefix}_{name}", name] for name in names}
     asked = {it for options in meanings.values() for it in (options if prefix else options[-1:])}
     report = read_usage(client, [part], seconds, points, stack, [] if part == HOSTS else sorted(asked))
+    rows = report["Hosts"] if part == HOSTS else report["Volumes"] if part == VOLUMES else report["Services"]
+    if stack and not rows and not names and part != VOLUMES:
+        raise ClientError("; ".join([f"stack {stack} has no service, and no figures in this time", *report["Missing"]]))
     if not names:
         return report
-    rows = report["Hosts"] if part == HOSTS else report["Volumes"] if part == VOLUMES else report["Services"]
     known, chosen = {row["Name"] for row in rows}, set()
     for name, options in meanings.items():
         if not (found := [it for it in options if it in known]):
             kind = {HOSTS: "host", VOLUMES: "managed volume"}.get(part, "service")
             where = f" in stack {stack}" if stack else ""
-            raise ClientError("; ".join([f"no {kind} {name}{where} has figures in this time", *report["Missing"]]))
+            cause = "; ".join([f"no {kind} {name}{where} has figures in this time", *report["Missing"]])
+            raise ClientError(
+                cause, remedy="name a stack with -p, or a host with --hosts" * (kind == "service" and not stack)
+            )
         chosen.add(found[0])
     rows[:] = [row for row in rows if row["Name"] in chosen]
     report["Disks"] = [disk for disk in report["Disks"] if disk["Host"] in chosen]

@@ -10,9 +10,11 @@ from msgspec.structs import replace
 
 from swarm_agent.images.references import image_reference
 from swarm_agent.model.backup.backups import BackupState
+from swarm_agent.model.backup.default_backups import DefaultBackups
 from swarm_agent.model.backup.offsite import Offsite
 from swarm_agent.model.backup.proofs import ProofState
 from swarm_agent.model.image.image_copies import ImageRecord, key_of
+from swarm_agent.model.image.tags import ImageTag, TagChecks
 from swarm_agent.model.kinds import KINDS, Kind
 from swarm_agent.model.notification import notify_settings
 from swarm_agent.model.notification.notifications import AlertReceiver
@@ -222,6 +224,9 @@ SHOWN: dict[Kind, Callable[[Scope, Any], Any]] = {
     Issuers: lambda _, issuers: _only(issuers, "ca_cert"),
     RouterState: _router,
     Offsite: _hidden,
+    DefaultBackups: _whole,  # it names the secret, which is no stack's
+    TagChecks: _hidden,
+    ImageTag: _hidden,  # api/tags.py shows a key those of its services
     AlertReceiver: _hidden,
     AccessKey: _hidden,
     LogPurge: _hidden,
@@ -259,6 +264,9 @@ class DryRun(Tx):
         self.scope = Scope(grant, tx.before())
 
     def _has(self, obj: Any) -> bool:
+        """The key's volumes may need the password of the default backups. Its own rules keep it from using that."""
+        if isinstance(obj, Secret) and obj.spec.name in [it.password_secret for it in self.all(DefaultBackups)]:
+            return True
         return type(obj) not in OF_STACKS or (type(obj), obj.id) in self.written or self.scope.knows(obj)
 
     def get(self, kind: type[T], id_: str) -> T | None:

@@ -183,7 +183,8 @@ def _server_of(place: str) -> str:
 
 def retention(subject: Checked, _text: str) -> Found:
     """The next backup deletes what a stricter rule does not keep. The stored plan outlives the service."""
-    reader, plan = subject.owners.reader, backup_labels.plan_of(subject.service.labels)
+    defaults = {backup_labels.REPOSITORY: CLUSTER, backup_labels.PASSWORD: "default"}
+    reader, plan = subject.owners.reader, backup_labels.plan_of(defaults | subject.service.labels)
     if plan is None:
         return
     mounts = [

@@ -74,6 +74,8 @@ async def end(context: Context) -> Response:
     ending = context.request.json(Ending)
     if ending.allowed:
         await context.store.update(lambda tx: history.note_allowed(tx, context.term, ending.allowed))
+    if ending.failed_images:
+        await context.store.update(lambda tx: history.note_failed_images(tx, context.term, ending.failed_images))
     return json_response(await _finish(context.store, context.term, ending.result, ending.whole, ending.aftermath))
 
 

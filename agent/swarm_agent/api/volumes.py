@@ -49,8 +49,11 @@ async def inspect(context: Context) -> Response:
 def _with_backup(view: View, info: VolumeInfo, uses: dict[str, Coverage] | None = None) -> VolumeInfo:
     now = time.time_ns()
     found, state = assess_backups(view, info.id, now), view.get(BackupState, info.id) or BackupState()
+    uses = cluster_state.list_coverages(view) if uses is None else uses
+    use = uses.get(info.name)
     info = replace(
         info,
+        backup_method="" if use is None else "dump" if use.plan.command else "files",
         last_backup=found.last_time,
         backup_problem=found.problem,
         backup_warning=found.warning,

@@ -160,6 +160,13 @@ def note_allowed(tx: Tx, id_: str, allowed: dict[str, str]) -> None:
     tx.update(_with_allowed(tx, find_running(tx, id_), allowed))
 
 
+def note_failed_images(tx: Tx, id_: str, images: list[str]) -> None:
+    """Raises NotFound, Conflict."""
+    if levels.current(tx) >= V0_10:
+        kept = [image for image in images if len(image) <= 2 * _LONGEST][:MOST_BACKUPS]
+        tx.update(replace(find_running(tx, id_), failed_images=kept))
+
+
 def _with_allowed(view: Reader, entry: Deployment, allowed: dict[str, str]) -> Deployment:
     """Return the entry with its waived findings. The more there are, the shorter are their facts."""
     if not allowed or levels.current(view) < V0_9:

@@ -10,9 +10,11 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from .backup.backups import BackupState
+from .backup.default_backups import DefaultBackups
 from .backup.offsite import Offsite
 from .backup.proofs import ProofState
 from .image.image_copies import ImageRecord
+from .image.tags import ImageTag, TagChecks
 from .notification.notifications import AlertReceiver
 from .objects import Cluster, Config, FeatureLevel, Network, Node, Secret, Service, Task
 from .routing.certificates import Certificate, Issuers
@@ -131,6 +133,9 @@ KINDS: dict[Kind, Traits] = {
     ),
     BackupState: Traits(indexes={"node_id": lambda state: _key(state.job.node_id if state.job else "")}, listed=False),
     Offsite: Traits(listed=False),
+    DefaultBackups: Traits(listed=False),
+    TagChecks: Traits(listed=False),
+    ImageTag: Traits(listed=False),
     ProofState: Traits(
         indexes={
             "node_id": lambda state: _key(state.run.node_id if state.run else ""),
@@ -181,6 +186,9 @@ BOUNDS: dict[Kind, str] = {
     HostVolumes: "one for each node, cut to size (manager/volumes/reports.py)",
     BackupState: "one for each volume, with the newest backups (model/backup/backups.py)",
     Offsite: "one object",
+    DefaultBackups: "one object",
+    TagChecks: "one object",
+    ImageTag: "one for each tag of a service, and for 30 days after its last check (status/tag_checks.py)",
     ProofState: "one for each volume with backups (manager/proofs/loop.py)",
     Deployment: "the newest of each stack, and of few stacks without services (manager/history.py)",
     KeptService: "the services of a stack's last successful deployments (manager/history.py)",

@@ -29,6 +29,7 @@ lowers it. Whatever an older agent would drop or misread is used only from its l
 | | | isolated previews; probes that fail with status 400 |
 | | | the aftermath of a failed release; answer checks during a disturbed site |
 | | | the reasons of waits as fields |
+| | | the usage history; default backups; the checks of tags; the failed images of deployments |
 """
 
 from __future__ import annotations

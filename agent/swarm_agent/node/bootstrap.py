@@ -25,6 +25,7 @@ from swarm_agent.model import limits
 from swarm_agent.model.base import public
 from swarm_agent.model.errors import BadRequest, InvalidArgument
 from swarm_agent.model.ids import new_id
+from swarm_agent.model.image.tags import TagChecks
 from swarm_agent.model.levels import CURRENT
 from swarm_agent.model.network.addresses import DEFAULT_DATA_PATH_PORT
 from swarm_agent.model.network.encryption import wants_encryption
@@ -74,6 +75,7 @@ class FirstObjects(NamedTuple):
         for obj in self:
             tx.create(obj)
         levels.raise_to(tx, CURRENT)
+        tx.create(TagChecks(id=TagChecks.ID, is_on=True))
 
 
 def check_pools(pools: list[str], subnet_size: int) -> tuple[list[str], int]:

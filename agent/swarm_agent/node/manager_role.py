@@ -39,6 +39,7 @@ from swarm_agent.rpc.raft_transport import PeerTransport
 from swarm_agent.rpc.server.server import ManagementServer
 from swarm_agent.rpc.server.signing import reaches
 from swarm_agent.status.notifications.notifier import Notifier
+from swarm_agent.status.tag_checks import TagChecker
 from swarm_agent.store.store import Store
 from swarm_agent.store.view import Change
 from swarm_agent.system.background import end
@@ -107,6 +108,7 @@ class ManagerRole:
         self.dismissal = DismissalWatch(self, self.on_dismissed)
         self._server = ManagementServer(self)
         self.streams, self.images = self._server.streams, self._server.images
+        self.tag_checker = TagChecker(self.store, lambda: self.is_leader, lambda: self.streams.open(self.node_id))
         self._started = AsyncExitStack()  # `stop` unwinds this in reverse order
 
     @property
@@ -171,7 +173,7 @@ class ManagerRole:
         self.store.proposer = raft
         locks = Autolock(self.store, raft, self.certificates, relocked=self.relocked)
         notifier = Notifier(self)
-        for stop in (raft.stop, self._server.stop, locks.stop, notifier.stop):
+        for stop in (raft.stop, self._server.stop, locks.stop, notifier.stop, self.tag_checker.stop):
             self._started.push_async_callback(stop)
         self.store.subscribe(self._store_changed)
         self.cluster = self.store.view().cluster()
@@ -185,6 +187,7 @@ class ManagerRole:
         raft.on_membership(lambda members: self.transport.keep({member.id for member in members.members}))
         await locks.start()
         await notifier.start()
+        await self.tag_checker.start()
         await self._server.start(self.state.listen, self.state.listen_port, self.certificates.server_context())
 
     async def stop(self) -> None:

@@ -29,6 +29,7 @@ USAGE = "/swarm-agent/v1/usage"
 _READS = (
     LOG_SEARCH,
     USAGE,
+    "/swarm-agent/v1/images/tags",
     rf"/swarm-agent/v1/ui/(state|stream|advice|(services|nodes|traffic)/{_TERM})",
     rf"/swarm-agent/v1/losses(/{_TERM})?",
     rf"/(services|tasks)/{_TERM}/logs",

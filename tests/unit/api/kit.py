@@ -45,6 +45,7 @@ from swarm_agent.model.volume.volume_messages import NeededImage
 from swarm_agent.network.report import MeshReport
 from swarm_agent.node.introspection import Introspection
 from swarm_agent.pki.row_signatures import new_key
+from swarm_agent.status.tag_checks import TagChecker
 from swarm_agent.store.store import Store
 from tests.engine_answers.recordings import read_error
 from tests.memory_store import memory_store
@@ -73,10 +74,12 @@ class Manager:
     images: Announcements = field(default_factory=Announcements)
     history: History = field(init=False)
     site_checks: SiteChecks = field(init=False)
+    tag_checker: TagChecker = field(init=False)
 
     def __post_init__(self) -> None:
         self.history = History(self.store)
         self.site_checks = SiteChecks(self.store, HostReports())
+        self.tag_checker = TagChecker(self.store, lambda: self.is_leader, None)
 
     @property
     def takes_writes(self) -> bool:

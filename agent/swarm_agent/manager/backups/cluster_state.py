@@ -8,7 +8,16 @@ from swarm_agent.manager.control import backup_plans as plans
 from swarm_agent.manager.control import levels
 from swarm_agent.manager.predicates import is_drained, node_is_lost
 from swarm_agent.manager.volumes import records
-from swarm_agent.model.backup.backup_labels import BEFORE, COMMAND, MAX_PAUSE, PREFIX, PROOF_FIELDS, VOLUMES, read_plan
+from swarm_agent.model.backup.backup_labels import (
+    BEFORE,
+    COMMAND,
+    DEFAULT,
+    MAX_PAUSE,
+    PREFIX,
+    PROOF_FIELDS,
+    VOLUMES,
+    read_plan,
+)
 from swarm_agent.model.backup.backups import STATE, BackupPlan, BackupState
 from swarm_agent.model.errors import BadRequest, Conflict, refusing
 from swarm_agent.model.host.disks import disk_is_full, disk_is_short
@@ -24,7 +33,7 @@ MIN_SECRET = 8  # bytes; scrypt slows guessing, but cannot protect a four-letter
 def read_state_plan(view: Reader, labels: Mapping[str, str]) -> BackupPlan | None:
     """Return the plan that these labels ask for; None without labels. Raises BadRequest, FailedPrecondition."""
     for name in labels:
-        if name in (BEFORE, COMMAND, MAX_PAUSE, VOLUMES, *PROOF_FIELDS) or not name.startswith(PREFIX):
+        if name in (BEFORE, COMMAND, DEFAULT, MAX_PAUSE, VOLUMES, *PROOF_FIELDS) or not name.startswith(PREFIX):
             raise BadRequest(f"label {name} has no effect on state backups")
     with refusing(kind=BadRequest):
         if (plan := read_plan(labels)) is None:

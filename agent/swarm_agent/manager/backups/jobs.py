@@ -62,7 +62,8 @@ def require_state(view: Reader, volume: Volume) -> BackupState:
     """Return the volume's backup state. Raises Conflict if no service has ever given the volume a repository."""
     state = view.get(BackupState, volume.id)
     if state is None:
-        raise Conflict(f"volume {volume.name} has no backups; give its service the labels {REPOSITORY} and {PASSWORD}")
+        remedy = f"give its service the labels {REPOSITORY} and {PASSWORD}, or see `swarm backup`"
+        raise Conflict(f"volume {volume.name} has no backups; {remedy}")
     return state
 
 

@@ -8,18 +8,20 @@ import random
 from functools import partial
 
 from swarm_agent.manager.control import backup_plans as plans
-from swarm_agent.manager.control import levels
+from swarm_agent.manager.control import default_plans, levels
 from swarm_agent.manager.feeds import HostReports
 from swarm_agent.manager.reconcile.key_loop import Clock
 from swarm_agent.manager.reconcile.single_loop import SingleLoop
 from swarm_agent.model.backup.backup_labels import PREFIX
 from swarm_agent.model.backup.backup_messages import BackupReport, JobProgress
 from swarm_agent.model.backup.backups import STATE, BackupState, Job
+from swarm_agent.model.backup.default_backups import DefaultBackups
 from swarm_agent.model.backup.offsite import Offsite
 from swarm_agent.model.errors import Conflict, NotFound
 from swarm_agent.model.levels import V0_7
 from swarm_agent.model.objects import Secret, Service
 from swarm_agent.model.times import SECOND, rfc3339
+from swarm_agent.model.volume.volume_labels import local_mounts
 from swarm_agent.model.volume.volumes import Volume
 from swarm_agent.store.store import Store
 from swarm_agent.store.tx import Tx
@@ -38,7 +40,7 @@ class BackupLoop(SingleLoop):
     """Starts and tracks backup jobs. It runs on the leader."""
 
     NAME = "backups"
-    KINDS = (Service, Volume, BackupState, Offsite, Secret)
+    KINDS = (Service, Volume, BackupState, Offsite, DefaultBackups, Secret)
 
     def __init__(self, store: Store, reports: HostReports, *, clock: Clock, rng: random.Random) -> None:
         super().__init__(store)
@@ -49,6 +51,8 @@ class BackupLoop(SingleLoop):
     def concerns(self, change: Change) -> bool:
         if change.kind is Service:
             specs = [service.spec for service in (change.old, change.new) if service is not None]
+            if default_plans.find_setting(self._store.view()) and any(local_mounts(it.task_template) for it in specs):
+                return True
             return any(label.startswith(PREFIX) for spec in specs for label in spec.labels)
         if change.kind is Secret:
             secret = change.new or change.old

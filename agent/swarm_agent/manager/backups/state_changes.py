@@ -6,6 +6,7 @@ import hashlib
 
 import msgspec
 
+from swarm_agent.model.backup.default_backups import DefaultBackups
 from swarm_agent.model.objects import Cluster, Node, Secret, Service, Stored
 from swarm_agent.model.routing.maintenance import Maintenance
 from swarm_agent.model.service.runs import is_run
@@ -18,6 +19,7 @@ from swarm_agent.store.view import Reader
 KINDS: tuple[type[Stored], ...] = (
     AccessKey,
     Cluster,
+    DefaultBackups,
     Deployment,
     Maintenance,
     Node,

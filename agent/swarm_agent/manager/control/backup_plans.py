@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import base64
+from collections.abc import Container, Mapping
 from typing import NamedTuple
 
 from msgspec.structs import replace
 
+from swarm_agent.access import previews
 from swarm_agent.access.borrowing import LEAVE_OUT, find_lender, list_covered_mounts
 from swarm_agent.access.ownership import Owners, find_mounts
 from swarm_agent.manager.predicates import is_live
@@ -14,18 +16,20 @@ from swarm_agent.model.backup import backup_labels
 from swarm_agent.model.backup.backup_keys import read_keys
 from swarm_agent.model.backup.backup_messages import Access
 from swarm_agent.model.backup.backups import STATE, BackupPlan, BackupState
+from swarm_agent.model.backup.default_backups import DefaultBackups
 from swarm_agent.model.errors import InvalidArgument, concerning, refusing
 from swarm_agent.model.levels import V0_8
 from swarm_agent.model.objects import Secret, Service, Task
 from swarm_agent.model.service.depends_on import STACK
 from swarm_agent.model.service.extensions import COMPOSE
-from swarm_agent.model.service.runs import stack_in
-from swarm_agent.model.specs import ServiceSpec
+from swarm_agent.model.service.runs import is_run, stack_in
+from swarm_agent.model.specs import Mount, ServiceSpec
 from swarm_agent.model.volume import volume_labels
+from swarm_agent.model.volume.volume_labels import local_mounts
 from swarm_agent.model.volume.volumes import Volume
 from swarm_agent.store.view import Reader
 
-from . import levels
+from . import default_plans, levels
 
 
 class Coverage(NamedTuple):
@@ -37,17 +41,69 @@ class Coverage(NamedTuple):
 
 
 def uses(view: Reader) -> dict[str, Coverage]:
-    """The volumes that the services' labels cover, by name."""
+    """The volumes that the services' labels or the default backups cover, by name."""
+    labelled, setting = list_labelled(view), default_plans.find_setting(view)
+    return labelled | (list_defaults(view, setting, labelled) if setting is not None else {})
+
+
+def list_labelled(view: Reader) -> dict[str, Coverage]:
+    """The volumes whose services name a repository."""
     found: dict[str, Coverage] = {}
     owners = Owners(view)
     for service in view.all(Service):
         if (plan := _plan(view, service.spec)) is not None:
-            slots = {task.slot for task in view.find(Task, service_id=service.id) if is_live(task)}
-            for slot in sorted(slots) or [1]:
+            for slot in _list_slots(view, service):
                 asked = _names(service.spec, plan, slot)
                 names = tuple(name for name in asked if not _is_covered_by_lender(owners, service.spec, name))
                 found = dict.fromkeys(names, Coverage(service.id, plan, names)) | found
     return found
+
+
+def _list_slots(view: Reader, service: Service) -> list[int]:
+    return sorted({task.slot for task in view.find(Task, service_id=service.id) if is_live(task)}) or [1]
+
+
+def list_defaults(view: Reader, setting: DefaultBackups, labelled: Container[str]) -> dict[str, Coverage]:
+    """The other managed volumes that a service mounts. Of several services, the labels of the volume's owners count,
+    and one that leaves the volume out wins. A proof starts the service that has it, so jobs and readers come last."""
+    owners, left_out = Owners(view), set[str]()
+    claims: list[tuple[tuple[bool, ...], Service, BackupPlan, list[str]]] = []
+    for service in (it for it in view.all(Service) if local_mounts(it.spec.task_template)):
+        if is_run(service) or previews.find_owner(view, service):
+            continue
+        spec = service.spec
+        for slot in _list_slots(view, service):
+            mounts = {volume_labels.name_of(it, spec.name, slot): it for it in local_mounts(spec.task_template)}
+            managed = sorted(name for name in mounts if name not in labelled and view.find(Volume, volume=name))
+            own = [name for name in managed if _may_decide(owners, spec, name, mounts[name])]
+            plan = _complete_plan(setting, spec.labels, f"{spec.name}.{slot}")
+            chosen = [name for name in own if plan is not None and name in _names(spec, plan, slot)]
+            left_out |= set(own) - set(chosen)
+            is_reader = all(mounts[name].read_only for name in chosen)
+            rank = not backup_labels.adjusts_default(spec.labels), service.job_status is not None, is_reader
+            claims += [(rank, service, plan, chosen)] if plan is not None else []
+            if plain := _complete_plan(setting, {}, f"{spec.name}.{slot}"):
+                claims += [((True,) * 4, service, plain, [name]) for name in managed if name not in own]
+    found: dict[str, Coverage] = {}
+    for _, service, plan, asked in sorted(claims, key=lambda claim: (claim[0], claim[1].spec.name)):
+        names = tuple(name for name in asked if name not in found and name not in left_out)
+        has_own_keep = backup_labels.KEEP in service.spec.labels and backup_labels.adjusts_default(service.spec.labels)
+        for name in names:
+            continued = default_plans.continue_plan(view, plan, name, has_own_keep=has_own_keep)
+            found[name] = Coverage(service.id, continued, names)
+    return found
+
+
+def _may_decide(owners: Owners, spec: ServiceSpec, name: str, mount: Mount) -> bool:
+    owner = owners.volume(name)
+    return owner == stack_in(spec.labels) or (not owner and not mount.read_only)
+
+
+def _complete_plan(setting: DefaultBackups, labels: Mapping[str, str], name: str) -> BackupPlan | None:
+    """Return the default plan of a service with these labels; None if they ask for none."""
+    if backup_labels.names_repository(labels) or backup_labels.declines_default(labels):
+        return None
+    return backup_labels.plan_of(default_plans.complete_labels(setting, labels, name))
 
 
 def _is_covered_by_lender(owners: Owners, spec: ServiceSpec, name: str) -> bool:
@@ -118,6 +174,10 @@ def check_unused(view: Reader, secret: Secret) -> None:
         raise InvalidArgument(
             f"secret '{secret.spec.name}' is in use by the state backups", remedy="see swarm state --help"
         )
+    if (setting := default_plans.find_setting(view)) is not None:
+        defaults = list_defaults(view, setting, list_labelled(view)).values()
+        if secret.spec.name == setting.password_secret or any(_needs(it.plan, secret) for it in defaults):
+            raise InvalidArgument(f"secret '{secret.spec.name}' is in use by the default backups")
     for service in view.all(Service):
         plan = _plan(view, service.spec)
         if plan is not None and _needs(plan, secret):
@@ -141,12 +201,30 @@ def check_service(view: Reader, spec: ServiceSpec, stored: ServiceSpec | None = 
     if stored is not None and not volume_labels.is_managed(stored.labels) and _ours(spec) == _ours(stored):
         return
     with refusing():
-        if backup_labels.read_plan(spec.labels) is not None and (plan := _plan(view, spec)) is not None:
+        if backup_labels.adjusts_default(spec.labels):
+            _check_adjustment(view, spec, stored)
+        elif backup_labels.read_plan(spec.labels) is not None and (plan := _plan(view, spec)) is not None:
             _check_client(spec)
             _check_mounts(spec, plan)
             _check_borrowed(view, spec, plan, stored)
             _check_others(view, spec, plan)
             access(view, plan, "")
+            for name in _names(spec, plan, 1):
+                default_plans.check_password(view, spec, plan, name)
+
+
+def _check_adjustment(view: Reader, spec: ServiceSpec, stored: ServiceSpec | None) -> None:
+    """A service stays updatable after the default backups were turned off."""
+    setting = default_plans.find_setting(view)
+    if setting is None and stored is not None and _ours(spec) == _ours(stored):
+        return
+    labels = default_plans.complete_labels(setting, spec.labels, spec.name) if setting is not None else spec.labels
+    if (plan := backup_labels.read_plan(labels)) is not None:
+        if backup_labels.declines_default(labels):
+            raise ValueError(f"label {backup_labels.DEFAULT} is false, so the other backup labels have no effect")
+        _check_client(spec)
+        _check_mounts(spec, plan)
+        _check_borrowed(view, spec, plan, stored)
 
 
 def _ours(spec: ServiceSpec) -> dict[str, str]:

@@ -9,6 +9,7 @@
     swarm.backup.volumes      the mount targets to back up; the default is all managed volumes
     swarm.backup.max_pause    how long the containers may pause
     swarm.backup.before       services of the project; a deployment makes a backup before it changes one of them
+    swarm.backup.default      "false": the service's volumes get no default backups
 
     swarm.backup.verify           how often the newest backup is proven, or "off"
     swarm.backup.verify_command   a shell command that must succeed on the restored files, instead of the health check
@@ -43,6 +44,7 @@ COMMAND = "swarm.backup.command"
 VOLUMES = "swarm.backup.volumes"
 MAX_PAUSE = "swarm.backup.max_pause"
 BEFORE = "swarm.backup.before"  # the client that deploys acts on it, so it is no part of the plan
+DEFAULT = "swarm.backup.default"
 VERIFY = "swarm.backup.verify"
 VERIFY_COMMAND = "swarm.backup.verify_command"
 VERIFY_WITHIN = "swarm.backup.verify_within"
@@ -139,9 +141,30 @@ def _read(labels: Mapping[str, str], fields: Mapping[str, tuple[str, Callable[[s
     return values
 
 
+def _list_plan_labels(labels: Mapping[str, str]) -> list[str]:
+    return [name for name in labels if name.startswith(PREFIX) and name != DEFAULT]
+
+
+def names_repository(labels: Mapping[str, str]) -> bool:
+    """Whether the labels choose where the backups go. Otherwise they can only adjust default backups."""
+    return not labels.keys().isdisjoint((REPOSITORY, PASSWORD, KEYS))
+
+
+def adjusts_default(labels: Mapping[str, str]) -> bool:
+    return bool(_list_plan_labels(labels)) and not names_repository(labels)
+
+
+def declines_default(labels: Mapping[str, str]) -> bool:
+    try:
+        return not read_bool(labels.get(DEFAULT, "true"))
+    except ValueError:  # an older release may have stored it
+        return False
+
+
 def read_plan(labels: Mapping[str, str]) -> BackupPlan | None:
     """The plan in a service's labels, or None if it has no such label. Raises ValueError."""
-    known, given = {BEFORE, *FIELDS, *PROOF_FIELDS}, [name for name in labels if name.startswith(PREFIX)]
+    known, given = {BEFORE, DEFAULT, *FIELDS, *PROOF_FIELDS}, _list_plan_labels(labels)
+    _read(labels, {DEFAULT: ("default", read_bool)})
     for name in given:
         if name not in known:
             raise ValueError(f"label {name} is not known; use one of {', '.join(sorted(known))}")
@@ -159,7 +182,8 @@ def _check_together(plan: BackupPlan, labels: Mapping[str, str]) -> None:
     in_folder = plan.repository.startswith("/") or plan.repository == CLUSTER
     for name in (REPOSITORY, PASSWORD) if in_folder else (REPOSITORY, PASSWORD, KEYS):
         if name not in labels:
-            raise ValueError(f"backups need the label {name}")
+            other_way = "" if names_repository(labels) else ", or default backups: see `swarm backup on`"
+            raise ValueError(f"backups need the label {name}{other_way}")
     if in_folder and KEYS in labels:
         raise ValueError(f"label {KEYS} has no effect with a folder or the cluster as the repository")
     if COMMAND in labels and MAX_PAUSE in labels:

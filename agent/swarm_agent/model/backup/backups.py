@@ -41,6 +41,7 @@ class BackupPlan(Object, frozen=True):
     command: str = ""
     targets: list[str] = []
     max_pause: int = MAX_PAUSE_DEFAULT  # nanoseconds
+    has_default_keep: bool = False  # `keep` follows the setting of default backups. From level 8 on.
 
 
 class BackupCause(enum.StrEnum):

@@ -94,6 +94,7 @@ class VolumeInfo(Object, frozen=True):
     backup_warning: str = ""  # why the last backup may not bring the data back
     backup_passwords: list[str] = []  # the names of the secrets that its backups may need
     backup_keys: str = ""  # the name of the secret that logs in to the repository of those backups
+    backup_method: str = ""  # files or dump, while a service or the default asks for backups
     move_warning: str = ""  # which backups a move would leave behind; also in the answer to a move
     proof: ProofInfo | None = None  # None without a backup
     offsite: OffsiteInfo | None = None  # None if the off-site copy does not cover it

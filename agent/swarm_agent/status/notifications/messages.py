@@ -6,10 +6,12 @@ import shlex
 from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
+from swarm_agent.model.image.tags import TagReport, TagState
 from swarm_agent.model.notification.notifications import Alert
 from swarm_client.rules.words import format_count, prefix_name
 
 MAX_NAMES = 5  # of alerts that read alike
+MAX_OUTDATED = 20
 
 _REMEDIES = {
     "node": "Start the host, or repair its network. If it is permanently lost, switch it off and run "
@@ -48,6 +50,20 @@ def write(cluster: str, alerts: Iterable[Alert]) -> Notification:
     title = f"[{cluster}] {'' if new else 'Ended: '}{prefix_name(first.name, first.text)}{more}"
     kind = "success" if not new else "failure" if first.severity == "bad" else "warning"
     return Notification(_line(title), "\n\n".join(parts), kind)
+
+
+def write_outdated(cluster: str, report: TagReport) -> Notification | None:
+    """The weekly list of the services whose tag has moved; None if there are none."""
+    outdated = [it for it in report.services if it.state is TagState.OUTDATED]
+    if not outdated:
+        return None
+    lines = [_line(f"{it.service}: {it.tag} has moved, first seen on {it.newer[0].since[:10]}") for it in outdated]
+    lines[MAX_OUTDATED:] = [f"and {len(lines) - MAX_OUTDATED} more"] if len(lines) > MAX_OUTDATED else []
+    if unknown := sum(it.state is TagState.UNKNOWN for it in report.services):
+        lines.append(f"The state of {format_count(unknown, 'other service')} is unknown.")
+    advice = "See `swarm image outdated`. Update a project with `swarm deploy --pull`."
+    title = f"[{cluster}] {format_count(len(outdated), 'service has', 'services have')} a newer image"
+    return Notification(title, "\n".join([*lines, "", advice]))
 
 
 def instead_of(message: Notification, cluster: str) -> Notification:

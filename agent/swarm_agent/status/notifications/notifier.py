@@ -20,6 +20,7 @@ from typing import Protocol
 from msgspec.structs import replace
 
 from swarm_agent.manager.control.notifications import configured
+from swarm_agent.manager.images import tags
 from swarm_agent.manager.reconcile.single_loop import SingleLoop
 from swarm_agent.model import times
 from swarm_agent.model.errors import ClusterError
@@ -38,13 +39,14 @@ from swarm_agent.system.background import end
 
 from . import sending
 from .alerts import Alerts, AlertWatch, delivered, is_owed, key_of
-from .messages import Notification, instead_of, write
+from .messages import Notification, instead_of, write, write_outdated
 from .redaction import Redactor
 
 log = logging.getLogger(__name__)
 
 LOOK_EVERY, BEAT_EVERY = 10.0, 60.0
 FIRST_RETRY, LAST_RETRY = 10.0, 600.0
+OUTDATED_EVERY, WEEK = 3600.0, 7 * 86400.0
 PAUSE_FACTOR = 50  # the search for problems may use 1/50 of the time
 
 Send = Callable[[ReceiverAddress, Notification | None], Awaitable[str]]
@@ -69,6 +71,7 @@ class _Delivery:
     task: asyncio.Task[None] | None = None
     not_before: float = 0.0
     pause: float = FIRST_RETRY
+    outdated_not_before: float = 0.0
     quorum: Alerts = field(default_factory=dict)  # the store cannot take these
 
 
@@ -157,6 +160,7 @@ class Notifier(SingleLoop):
             else:
                 await self._tell_quorum(address, delivery)
                 await self._tell_problems(address, delivery)
+                await self._tell_outdated(address, delivery)
         except ClusterError as error:
             log.info("notifications to %s: postponed: %s", address.name, error)
 
@@ -184,6 +188,18 @@ class Notifier(SingleLoop):
         if is_owed(alerts) and _is_free(delivery):
             error = await self._attempt(address, delivery, alerts)
             await self._save(address, delivered(alerts) if _is_over(error) else alerts, error)
+
+    async def _tell_outdated(self, address: ReceiverAddress, delivery: _Delivery) -> None:
+        """It is no alert: a failure is no problem, and the next attempt comes an hour later."""
+        view, now, last = self._store.view(), asyncio.get_running_loop().time(), self._stored(address).outdated_at
+        is_recent = last and times.seconds_between(last, times.now()) < WEEK
+        if self._watch is None or is_recent or now < delivery.outdated_not_before or not tags.is_daily(view):
+            return
+        delivery.outdated_not_before = now + OUTDATED_EVERY
+        message = write_outdated(self._settings.name, tags.build_report(view, times.now()))
+        if message is not None and not await self._send(address, message):
+            told = replace(self._stored(address), outdated_at=times.now())
+            await self._store.update(partial(Tx.update if told.version.index else Tx.create, obj=told))
 
     async def _attempt(self, address: ReceiverAddress, delivery: _Delivery, alerts: Alerts) -> str:
         message = write(self._settings.name, alerts.values())

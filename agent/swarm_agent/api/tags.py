@@ -1,0 +1,59 @@
+"""The API calls about the tags of the services' images. model/image/tags.py lists them."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+
+from msgspec.structs import replace
+
+from swarm_agent.manager.control import levels
+from swarm_agent.manager.images import tags
+from swarm_agent.model import times
+from swarm_agent.model.image.tags import TagChecks
+from swarm_agent.model.levels import V0_10
+from swarm_agent.store.tx import Tx
+
+from .context import Context
+from .message import Response, json_response
+
+CHECK_SECONDS = 18.0  # the API answers within 20 seconds
+
+
+def _choose_stacks(context: Context) -> frozenset[str] | None:
+    """keyed/stored.py has checked the parameter."""
+    if "stack" in context.request.query:
+        return frozenset([context.request.query["stack"]])
+    return frozenset(context.key.grant.stacks) if context.key is not None else None
+
+
+async def report(context: Context) -> Response:
+    return json_response(tags.build_report(await context.manager.store.read(), times.now(), _choose_stacks(context)))
+
+
+async def check(context: Context) -> Response:
+    """A tag whose registry is too slow gets that as its reason."""
+    view, stacks = await context.manager.store.read(), _choose_stacks(context)
+    levels.require(view, V0_10, "the check of tags")
+    began = times.now()
+    with contextlib.suppress(TimeoutError):
+        async with asyncio.timeout(CHECK_SECONDS):
+            await context.manager.tag_checker.check(tags.group_services(view, stacks))
+    found = tags.build_report(context.manager.store.view(), times.now(), stacks)
+    late = "the registry did not answer in time"
+    rows = [tags.add_doubt(it, late) if it.digest and it.checked_at < began else it for it in found.services]
+    return json_response(replace(found, services=rows))
+
+
+async def set_daily(context: Context) -> Response:
+    is_on = context.request.strict_flag("on")
+
+    def store(tx: Tx) -> None:
+        if is_on == tags.is_daily(tx):
+            return
+        levels.require(tx, V0_10, "the check of tags")
+        setting = tx.get(TagChecks, TagChecks.ID)
+        tx.update(replace(setting, is_on=is_on)) if setting else tx.create(TagChecks(id=TagChecks.ID, is_on=is_on))
+
+    await context.store.update(store)
+    return json_response({})

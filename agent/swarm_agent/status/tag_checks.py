@@ -1,0 +1,104 @@
+"""The leader's loop that asks the registries once a day what each tag means. A failure is no problem of the cluster."""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from functools import partial
+from typing import Any
+
+from msgspec.structs import replace
+
+from swarm_agent.images.references import digest_in
+from swarm_agent.manager.images import tags
+from swarm_agent.manager.reconcile.single_loop import SingleLoop
+from swarm_agent.model import times
+from swarm_agent.model.image.tags import MOST_PARTS, ImageTag, TagChecks
+from swarm_agent.model.objects import Service
+from swarm_agent.store.store import Store
+from swarm_agent.store.tx import Tx
+from swarm_agent.system.engine import EngineHttp
+
+DAY, LOOK_EVERY = 86400.0, 600.0  # seconds
+TAGS_AT_ONCE = 8
+
+
+class TagChecker(SingleLoop):
+    """`connect` opens a connection to this host's engine."""
+
+    NAME = "tag checks"
+    KINDS = (TagChecks,)
+
+    def __init__(
+        self, store: Store, leads: Callable[[], bool], connect: Callable[[], Awaitable[socket.socket]]
+    ) -> None:
+        super().__init__(store, every=LOOK_EVERY, retry=LOOK_EVERY)
+        self._leads, self._connect = leads, connect
+
+    async def reconcile(self) -> None:
+        view, now = self._store.view(), times.now()
+        if not self._leads() or not (tags.is_daily(view) or view.all(ImageTag)):
+            return
+        users = tags.group_services(view)
+        for seen in view.all(ImageTag):
+            if seen.tag not in users and times.seconds_between(seen.checked_at, now) > 30 * DAY:
+                await self._store.update(partial(Tx.delete, kind=ImageTag, id_=seen.id))
+
+        def is_due(tag: str) -> bool:
+            """A new service has just asked the registry."""
+            seen = view.get(ImageTag, tags.identify_tag(tag))
+            last = seen.checked_at if seen is not None else min(it.created_at for it in users[tag])
+            return times.seconds_between(last, now) >= DAY or times.seconds_between(now, last) >= DAY
+
+        if tags.is_daily(view):
+            await self.check({tag: services for tag, services in users.items() if is_due(tag)})
+
+    async def check(self, users: Mapping[str, Sequence[Service]]) -> None:
+        """Ask about these tags, and store the answers. Raises ClusterError."""
+        pinned = {
+            tag: its for tag, its in users.items() if any("@" in it.spec.task_template.container.image for it in its)
+        }
+        if not pinned:
+            return
+        async with EngineHttp("engine", self._connect) as engine:
+            info = await engine.get(dict[str, Any], "/info")
+        slots, everyone = asyncio.Semaphore(TAGS_AT_ONCE), tags.group_services(self._store.view())
+
+        async def check_tag(tag: str) -> None:
+            async with slots:
+                running = {digest_in(it.spec.task_template.container.image) for it in everyone.get(tag, ())}
+                await self._check_tag(tag, pinned[tag], running, info)
+
+        for error in await asyncio.gather(*map(check_tag, pinned), return_exceptions=True):
+            if error is not None:
+                raise error
+
+    async def _check_tag(
+        self, tag: str, services: Sequence[Service], running: set[str], info: Mapping[str, Any]
+    ) -> None:
+        """`services` may lend their login. `running`: the digests of all services with this tag."""
+        from swarm_agent.images import registries  # most managers never lead a check
+
+        id_ = tags.identify_tag(tag)
+        known = self._store.view().get(ImageTag, id_) or ImageTag()
+        newest = known.sightings[-1].digest if known.sightings else ""
+        login = max(services, key=lambda it: (bool(it.registry_auth), it.updated_at)).registry_auth
+        try:
+            resolved, error = await registries.resolve_tag(tag, newest, login, info), ""
+        except registries.RegistryError as failure:
+            resolved, error = None, str(failure)
+
+        def store(tx: Tx) -> None:
+            before = tx.get(ImageTag, id_)
+            seen = replace(before or ImageTag(id=id_, tag=tag), checked_at=tx.now, error=error)
+            if resolved is not None and resolved.parts is not None:
+                seen = replace(seen.add_sighting(resolved.digest, tx.now), parts=resolved.parts[:MOST_PARTS])
+            if resolved is not None:
+                unseen = running - {it.digest for it in seen.sightings}
+                seen = replace(
+                    seen, unseen={digest: seen.unseen.get(digest, tx.now) for digest in sorted(unseen - {""})}
+                )
+            tx.update(seen) if before is not None else tx.create(seen)
+
+        await self._store.update(store)

@@ -27,7 +27,7 @@ GROUPS = {
     "Agents": "agent unlock",
     "HTTPS": "router",
     "Certificates": "certificates",
-    "Membership": "cluster firewall preflight offsite",
+    "Membership": "cluster firewall preflight offsite default image",
     "`drain.yml`, `remove_node.yml`, `replace_node.yml`": "node availability drain replacement abandon allow drop",
     "`reboot.yml`": "reboot",
     "`upgrade.yml`": "upgrade",

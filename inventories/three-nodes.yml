@@ -33,6 +33,8 @@ all:
     # swarm_cluster_node_availability: ""
     # swarm_cluster_settings: {}
     # swarm_offsite: {}
+    # swarm_default_backups: {}
+    # swarm_image_checks: {}
     # swarm_cluster_address_pools: []
     # swarm_cluster_subnet_size: 24
     # swarm_cluster_encryption: "auto"

@@ -63,7 +63,7 @@
     form_hosts: managers:workers
   tags: [cluster]
 
-- name: Keep a copy of the backups off the site
+- name: Set up backups and the check for newer images
   hosts: managers
   strategy: linear
   become: true
@@ -71,8 +71,14 @@
   gather_facts: false
   environment: "{{ command_environment | default({}) }}"
   tasks:
+    - name: Set the default backups and the check for newer images
+      ansible.builtin.import_role:
+        name: cluster
+        tasks_from: upkeep
+      tags: [cluster, upkeep]
+
     - name: Keep a copy of the backups off the site
       ansible.builtin.import_role:
         name: cluster
         tasks_from: offsite
-  tags: [cluster, offsite]
+      tags: [cluster, offsite]

@@ -43,6 +43,7 @@ _HARMS_OTHER_PROJECTS: dict[str, Callable[[argparse.Namespace], object]] = {
         ("notify set", "notify off", "offsite set", "offsite off", "state set", "state off", "volume recover"),
         lambda _options: True,
     ),
+    **dict.fromkeys(("backup on", "backup off"), lambda _options: True),
     "disk prune": lambda options: not (options.volume or options.ids or options.dry_run),
     "docker": lambda options: not {"compose", "prune"}.isdisjoint(options.words[:2]),
     "encryption": lambda options: options.setting == "off",

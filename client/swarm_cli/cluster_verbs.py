@@ -27,7 +27,7 @@ ON_HOSTS_ONLY = {
 }
 _FOR_KEYS = {
     "explain", "route ls", "route ca", "volume ls", "volume inspect", "volume backup", "volume backups",
-    "volume verify", "volume files", "volume fetch", "volume copy",
+    "volume verify", "volume files", "volume fetch", "volume copy", "image outdated",
 }  # fmt: skip
 """The other verbs would be refused half-way, or show the key's part as the whole cluster."""
 _INSTEAD_OF_OVERVIEWS = "for your project, use `swarm ps`, `swarm explain`, `swarm route ls` and `swarm volume ls`"

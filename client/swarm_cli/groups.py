@@ -10,7 +10,7 @@ GROUPS = {
         "ls", "ps", "logs", "exec", "run", "job", "cp", "forward", "restart", "stop", "start", "scale", "maintenance",
     ),
     "See what happens": ("status", "explain", "stats", "top", "ui", "notify"),
-    "Keep data safe": ("volume", "state", "offsite", "restore", "recover"),
+    "Keep data safe": ("backup", "volume", "state", "offsite", "restore", "recover"),
     "Set up servers": ("init", "host", "disk", "upgrade", "access", "encryption"),
     "Adjust the cluster": ("route", "image", "rebalance", "update", "limits"),
     "Set up this machine": ("cluster", "docker", "completion"),

@@ -20,6 +20,7 @@ from .arguments import refuse_empty_targets
 from .cluster import (
     access,
     cluster,
+    default_backups,
     disk,
     encryption,
     image,
@@ -41,7 +42,20 @@ from .verbs import USAGE_ERROR, Commands, Parser, below, verbs_of
 
 DEFAULT_SOCKET = Path(SOCKET)
 OWN_NAME = "Where advice or an example says `swarm`, type `swarmctl` on a host."
-READING = {"usage", "status", "top", "explain", "members", "mesh", "ls", "inspect", "ca", "backups", "hosts"}
+READING = {
+    "usage",
+    "status",
+    "top",
+    "explain",
+    "members",
+    "mesh",
+    "ls",
+    "inspect",
+    "ca",
+    "backups",
+    "hosts",
+    "outdated",
+}
 """The last words of verbs that change nothing."""
 
 
@@ -72,7 +86,7 @@ def add_commands(commands: Commands) -> None:
     """Add all verbs. The command `swarm` adds them too, so they must also run on macOS."""
     for module in (
         cluster, limits, top, image, route, state_file, state, offsite, network, encryption, volume, notify, ui,
-        access, secret, disk,
+        access, secret, disk, default_backups,
     ):  # fmt: skip
         module.add_commands(commands)
 

@@ -5,6 +5,7 @@ import { ago, bytes, count, counted, percent, shortImage } from "./format";
 import { LossLine } from "./losses";
 import { HostMap } from "./map";
 import { type Cluster, type Host, type Port, type Problem, type Route, type Service, byName, concerns, fitting, runs, shortName } from "./model";
+import { Outdated } from "./outdated";
 import { Advice, Count, Dot, type PageProps, Section, Swatch, hostLink, listLink, serviceLink, still, useRows } from "./parts";
 import { RouteLink } from "./routes";
 import { StackRow, byStack } from "./stacks";
@@ -42,6 +43,7 @@ export function Overview({ cluster, now, query }: PageProps & { query: string })
       <Summary cluster={cluster} />
       <HostMap cluster={cluster} hosts={hosts} now={now} found={found} use={byRowName(present?.Hosts)} />
       <ServiceList cluster={cluster} services={services} routes={routes} now={now} query={query} use={byRowName(present?.Services)} />
+      <Outdated cluster={cluster} now={now} />
       <Section class="latest" title="Latest events" note={<a href="#/events">All events</a>}>
         <Story events={cluster.events.slice(0, 12)} cluster={cluster} now={now} />
       </Section>

@@ -3,6 +3,7 @@
     swarm image ls                     all images of all hosts
     swarm image ls app:1               this image on each host, or why it is missing
     swarm image copies                 the needed images that no registry has, and the hosts that keep them
+    swarm image outdated               the services whose tag has moved
     swarm image push app:1             send it to all hosts now, before a service needs it
     swarm image push app:1 host2       only to this host
     swarm image push app:1 --from host3    use a worker's image; hosts trust a worker's image only with --from
@@ -18,15 +19,16 @@ from rich.console import Console
 from swarm_agent.model.image.images import SHARING
 from swarm_cli.table import TextTable
 from swarm_cli.verbs import Commands, add_group, add_json, add_verb
+from swarm_client.api import caller
 from swarm_client.api.client import Client
 from swarm_client.api.errors import ClientError
 from swarm_client.api.polling import FOREVER
 from swarm_client.api.schema import HostImage, ImageSafety
-from swarm_client.resources import image_copies
+from swarm_client.resources import image_copies, tags
 from swarm_client.resources.cluster import set_labels
 from swarm_client.resources.volumes import read_feature_level
 from swarm_client.rules import levels
-from swarm_client.rules.words import format_count, format_size
+from swarm_client.rules.words import format_count, format_size, format_stamp
 
 ID = 12  # characters of an image's id that are shown
 
@@ -42,6 +44,11 @@ def add_commands(commands: Commands) -> None:
     parser.add_argument(
         "--wait", metavar="SECONDS", type=int, default=0, help="maximum time to wait for copies in progress"
     )
+    parser = add_verb(actions, "outdated", outdated, "list the services whose tag has moved")
+    add_json(parser)
+    parser.add_argument("--now", action="store_true", help="ask the registries now, even if the daily check is off")
+    parser = add_verb(actions, "checks", checks, "turn the daily check for newer images on or off")
+    parser.add_argument("state", choices=("on", "off"))
     parser = add_verb(actions, "push", push, "send an image to hosts")
     parser.add_argument("image", metavar="IMAGE", help="an image on a manager, or on the --from node")
     parser.add_argument("nodes", metavar="NODE", nargs="*", help="names or ids (default: all hosts)")
@@ -53,6 +60,36 @@ def add_commands(commands: Commands) -> None:
 def sharing(client: Client, console: Console, state: str) -> None:
     set_labels(client, {SHARING: "off" if state == "off" else ""})
     console.print(f"image sharing is {state}")
+
+
+def checks(client: Client, console: Console, state: str) -> None:
+    """Let the leader ask once a day what each service's tag means. That uses no pull while a tag stays."""
+    tags.set_daily(client, state == "on")
+    console.print(f"the daily check for newer images is {state}")
+
+
+def outdated(client: Client, console: Console, now: bool, as_json: bool) -> None:
+    """List the services whose tag means another digest than they run, and those for which that is unknown.
+
+    SINCE is when the cluster first saw a newer digest. `swarm deploy --pull` updates a project."""
+    tags.require_level(client, "`swarm image outdated`")
+    report = tags.read_tags(client)
+    has_new = report["IsDaily"] and any(it["Digest"] and not it["CheckedAt"] for it in report["Services"])
+    if now or (has_new and caller.read_access_key(client).get("Role") != "view"):
+        report = tags.check_tags(client)
+    if as_json:
+        console.print_json(data=report)
+        return
+    listed = [it for it in report["Services"] if it["State"] in (tags.OUTDATED, tags.UNKNOWN)]
+    table = TextTable("SERVICE", "TAG", "STATE", "SINCE", "NOTE")
+    for row in sorted(listed, key=lambda it: it["State"]):
+        since = format_stamp(row["Newer"][0]["Since"]) if row["Newer"] else ""
+        table.add_row(row["Service"], row["Tag"], row["State"], since, row["Reason"])
+    if listed:
+        console.print(table)
+    console.print(f"{format_count(len(report['Services']) - len(listed), 'service is', 'services are')} up to date.")
+    if not report["IsDaily"] and not now:
+        console.print("The daily check is off. `swarm image checks on` turns it on, and --now asks once.")
 
 
 def ls(client: Client, console: Console, image: str, as_json: bool) -> None:

@@ -7,15 +7,12 @@ With the repository's address, its keys and the password of the state backups, y
 
 from __future__ import annotations
 
-import argparse
 import json
-import os
-import secrets
 from pathlib import Path
 
 from rich.console import Console
 
-from swarm_agent.model.backup.offsite import MAX_SECRET, read_address
+from swarm_agent.model.backup.offsite import read_address
 from swarm_cli.questions import add_yes, ask_on_terminal
 from swarm_cli.table import TextTable
 from swarm_cli.verbs import Commands, add_json, add_verb
@@ -27,7 +24,7 @@ from swarm_client.operations import offsite
 from swarm_client.rules.remedies import DISASTERS_PAGE
 from swarm_client.rules.words import format_stamp
 
-from .console import read_input
+from .password_files import make_password, parse_file_name, read_text, write_password
 from .volume_text import age
 
 
@@ -46,7 +43,7 @@ def add_commands(commands: Commands) -> None:
     )
     parser.add_argument(
         "--password-file",
-        type=_file_name,
+        type=parse_file_name,
         metavar="FILE",
         help="file with the password of the state backups; if state backups are off and the file is missing, "
         "a new password is written to it "
@@ -60,12 +57,6 @@ def add_commands(commands: Commands) -> None:
     add_yes(add_verb(actions, "off", off, "turn the off-site copy off"))
 
 
-def _file_name(text: str) -> Path:
-    if not text:
-        raise argparse.ArgumentTypeError("the file's name is empty")
-    return Path(text)
-
-
 def set_repository(
     client: Client, console: Console, repository: str, keys_file: str, password_file: Path | None, yes: bool
 ) -> None:
@@ -77,16 +68,16 @@ def set_repository(
     The command also tests whether the keys can destroy the backups. Run it again if their permissions change."""
     with convert_error(ValueError):
         read_address(repository)
-    keys = _text_of(keys_file)
+    keys = read_text(keys_file)
     before = offsite.read_status(client)
     if before["Repository"] not in ("", repository):
         ask_on_terminal(f"Stop copying to {before['Repository']}, and delete its keys from the cluster?", yes)
     if not before["PasswordSecret"]:
         password_file = password_file or Path.home() / f"swarm-state-{inspect_cluster(client)['ID'][:12]}.key"
         if not password_file.exists():
-            _write_password(password_file)
+            write_password(password_file, make_password())
             console.print(f"A new password for the state backups is in {password_file}.")
-    password = _text_of(str(password_file)) if password_file is not None else ""
+    password = read_text(str(password_file)) if password_file is not None else ""
     change = offsite.set_repository(client, repository, keys, password)
     found = offsite.read_status(client)
     _print_what_to_keep(console, found, password_file)
@@ -94,31 +85,6 @@ def set_repository(
     if not change["Changed"] and not found["Paused"]:
         offsite.start_sync(client)
     _finish(client, console)
-
-
-def _text_of(name: str) -> str:
-    if not name:
-        raise ClientError("the name of the keys file is empty")
-    with convert_error(OSError, f"cannot read {name}"):
-        content = read_input(name, MAX_SECRET + 1)
-    try:
-        text = content.decode()
-    except UnicodeDecodeError:
-        raise ClientError(f"{name} is not text") from None
-    if not text.strip() or len(content) > MAX_SECRET:
-        raise ClientError(f"{'the input' if name == '-' else name} must have between 1 and {MAX_SECRET} bytes of text")
-    return text
-
-
-def _write_password(path: Path) -> None:
-    """It is on the disk before the cluster uses it, and it never reaches a terminal or a log."""
-    with (
-        convert_error(OSError, f"cannot write {path}", remedy="name another file with --password-file"),
-        os.fdopen(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "w") as file,
-    ):
-        file.write(f"{secrets.token_hex(32)}\n")
-        file.flush()
-        os.fsync(file.fileno())
 
 
 def _print_what_to_keep(console: Console, found: OffsiteStatus, password_file: Path | None) -> None:

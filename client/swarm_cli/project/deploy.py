@@ -49,6 +49,12 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add("--no-deps", help="do not update the dependencies of the named services, even if they have changed")
     _add_build_options(parser)
     add("--pull", help="pull the newest image of each tag, also for base images")
+    parser.add_argument(
+        "--min-age",
+        metavar="TIME",
+        help="with --pull: take only digests that the cluster has seen that long, such as 3d, and no failed one",
+    )
+    add("--no-backup", help="make no backup before a new image; the label swarm.backup.before still applies")
     add("--prune", "--remove-orphans", help="remove services that are no longer in the compose files")
     either = partial(parser.add_mutually_exclusive_group().add_argument, action="store_true")
     either("--with-registry-auth", help="store your registry credentials also for public images")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 from collections.abc import Collection, Iterator
+from dataclasses import replace
 from functools import partial
 from typing import cast
 
@@ -47,6 +48,7 @@ from swarm_client.rules.findings import Finding
 
 from .changing import Changing
 from .result import Report, add_json, reported
+from .rollback_data import DataReturn
 from .stack import Stack, format_local_time
 
 
@@ -58,6 +60,7 @@ def add_commands(commands: Commands) -> None:
     add = partial(parser.add_argument, action="store_true")
     add("-y", "--yes", help="do not ask for confirmation")
     add("--dry-run", help="print the plan and change nothing")
+    add("--with-data", help="also restore the backups that later deployments have made, and set the newer data aside")
     add("--no-registry-auth", help="do not send your registry credentials for the restored services")
     add_allow(parser, allow_older="old-value, open", allow_database_change="database", drop_writes="writes")
     add_timeout(parser)
@@ -66,8 +69,9 @@ def add_commands(commands: Commands) -> None:
 
 
 def rollback(session: Session, options: argparse.Namespace, output: Output) -> None:
-    """Restore a deployment's images, settings, configs and secrets. It builds nothing, runs no job and changes no data.
+    """Restore a deployment's images, settings, configs and secrets. It builds nothing and runs no job.
 
+    Only --with-data changes data: the services stop, and their volumes get the first backup after that deployment.
     Without N, it undoes the last deployment, whether that has succeeded or failed.
     """
     session.fails_over = True
@@ -80,13 +84,14 @@ def _roll_back(session: Session, options: argparse.Namespace, output: Output, re
     report.stack = stack.name
     stack.require_level("rollback")
     changing = Changing(session, stack, lock=not options.dry_run)
-    entry = choose_deployment(changing.state, options.number)
+    entry = choose_deployment(changing.state, options.number, with_data=options.with_data)
+    data = DataReturn(session, stack, changing, entry) if options.with_data else None
     outcome = report.outcome = changing.outcome
     report.commit, report.restores = entry.commit, entry.number
     kept = as_deployed(stack.client, changing.state, entry)
     is_repair = entry == history.find_last_success(changing.state.history) != changing.state.history[-1]
     staying: dict[str, str] = {}
-    if is_repair and options.number is None:
+    if is_repair and options.number is None and data is None:
         built = dict.fromkeys(find_built_services(stack.client, changing.state), "")
         staying = find_staying(changing.state, kept, {}, built)
     state, plan = prepare_rollback(stack.client, changing.state, kept, session.manager.uses_key, staying)
@@ -94,6 +99,9 @@ def _roll_back(session: Session, options: argparse.Namespace, output: Output, re
     for name, line in zip(staying, describe_staying(staying), strict=True):
         plan.warn(NOT_APPLIED, name, f"{line}. `swarm rollback {entry.number}` returns it too.")
     data_advice = advise_data_restore(changing.state.history, entry.number, changing.state.volumes, kept, state.level)
+    if data is not None:
+        data_advice = []
+        data.add_to_plan(plan)
     plan.notes += data_advice
     services = changing.services(not options.no_registry_auth)
     needing_logins = _list_needing_logins(plan)
@@ -101,7 +109,9 @@ def _roll_back(session: Session, options: argparse.Namespace, output: Output, re
         spec = cast(Json, change.spec)  # `log_in` predates the types, and changes the spec in place
         services.log_in(patch.Plan(spec, change.before, change.after), change.current and change.current["Spec"])
     pull = None if options.dry_run else partial(pull_to_manager, services, tell=output.line)
-    plan.findings += databases.check_databases(services, changing.state, plan, prefix_service, pull)
+    returning = data.services if data is not None else set()  # their images get the data that they have had
+    others = replace(plan, changes=[it for it in plan.services.values() if it.name not in returning])
+    plan.findings += databases.check_databases(services, changing.state, others, prefix_service, pull)
     about = ", ".join(filter(None, (format_local_time(entry.created_at), entry.user, entry.commit)))
     output.heading(f"Restoring deployment {entry.number} ({about}) of {stack}")
     output.diff(format_plan(plan))
@@ -120,14 +130,20 @@ def _roll_back(session: Session, options: argparse.Namespace, output: Output, re
     if options.dry_run:
         output.line("Nothing was changed.")
         return
-    output.confirm("Roll back?", options.yes or not plan.changes)
+    output.confirm("Roll back?", options.yes or not (plan.changes or (data and data.restores)))
     with changing.recorded("succeeded", Origin(commit=entry.commit, restores=entry.number)) as recorder:
         retreat = changing.begin_retreat(recorder, logins=bool(needing_logins) and not options.no_registry_auth)
+        recorder.failed_images = _list_withdrawn_images(plan)
+        if data is not None and data.restores:
+            data.run()
+            state = read_deployed(retreat.access, stack.name)
+            state, plan = prepare_rollback(stack.client, state, kept, session.manager.uses_key)
         changing.note_move(move := retreat.move(state, plan))
         jobs = describe_running_jobs(stack.client, stack.name)
         if move.error is not None or move.site_is_doubtful:
             # A number says that the user wants this version, perhaps before a restore of its data.
-            may_undo = options.number is None and not jobs
+            may_undo = options.number is None and not jobs and data is None
+            recorder.failed_images = []
             lines = _end_failure(retreat, move, state, kept, staying if may_undo else None, recorder, is_repair)
             raise ClientError("\n".join([*lines, *jobs, *(data_advice if move.is_refuted else ())]))
         retreat.finish(move)
@@ -174,6 +190,12 @@ def _end_failure(
     if is_repair:
         recorder.is_whole, recorder.aftermath = True, history.DOWN if move.site_is_doubtful else ""
     return ["the services are rolled back", *move.lines, *advice]
+
+
+def _list_withdrawn_images(plan: Plan) -> list[str]:
+    """Return the images that the user takes back, so that `swarm deploy --min-age` does not bring them again."""
+    pairs = [(image_of(spec_of(it.current)), image_of(it.spec)) for it in plan.services.values()]
+    return sorted({old for old, new in pairs if old != new and "@" in old})
 
 
 def _missing_images(services: Services, plan: Plan) -> Iterator[Finding]:

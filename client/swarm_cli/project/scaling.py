@@ -31,10 +31,10 @@ from .stack import Stack
 class Scaling:
     """The methods raise ClientError."""
 
-    def __init__(self, session: Session) -> None:
+    def __init__(self, session: Session, stack: Stack | None = None, changing: Changing | None = None) -> None:
         self._output, self._timeout = session.output, session.options.timeout
-        self.stack = Stack(session)
-        self._changing = Changing(session, self.stack)
+        self.stack = stack or Stack(session)
+        self._changing = changing or Changing(session, self.stack)
         self.state = self._changing.state
 
     def named(self, names: list[str]) -> list[str]:
@@ -66,6 +66,10 @@ class Scaling:
         for change in filter(_shrinks, changes):
             self._await_surplus(change.short, counts[change.short])
         self._changing.warn_of_kills()
+
+    def stop_services(self, plan: Plan) -> None:
+        """Carry out a checked plan that gives its services no replicas."""
+        self._stop(plan, list(plan.needs))
 
     def _list_starting_volumes(self, plan: Plan) -> list[str]:
         """Return the managed volumes of the stopped services that get replicas."""

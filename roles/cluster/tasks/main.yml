@@ -7,5 +7,8 @@
   ansible.builtin.import_role:
     name: node
 
+- name: Set the default backups and the check for newer images
+  ansible.builtin.import_tasks: upkeep.yml
+
 - name: Keep a copy of the backups off the site
   ansible.builtin.import_tasks: offsite.yml

@@ -58,6 +58,8 @@ swarm_cluster_settings: >-
   {{ cluster_settings if q("ansible.builtin.varnames", "^cluster_settings$")
      else {} }}
 swarm_offsite: {}
+swarm_default_backups: {}
+swarm_image_checks: {}
 swarm_cluster_address_pools: >-
   {{ cluster_address_pools if q("ansible.builtin.varnames", "^cluster_address_pools$")
      else [] }}

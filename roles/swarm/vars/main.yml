@@ -209,6 +209,19 @@ swarm_variables:
     type: dict
     allowed_keys: [keys, password, repository, state, wait_timeout]
     default: {}
+  swarm_default_backups:
+    description: >-
+      A nightly backup of each volume without backup labels, as parameters of M(swarm.cluster.swarm_default_backups).
+      Keep C(password) in a vault. C({state: absent}) turns the backups off, and empty leaves them as they are.
+    type: dict
+    allowed_keys: [keep, password, state, timezone]
+    default: {}
+  swarm_image_checks:
+    description: >-
+      C({enabled: true}) or C({enabled: false}) turns the daily check for newer images on or off. Empty leaves it as it is.
+    type: dict
+    allowed_keys: [enabled]
+    default: {}
   swarm_cluster_address_pools:
     old_name: cluster_address_pools
     description: Pools for the subnets of overlay networks, used when the cluster is created. Empty means C(10.0.0.0/8).

@@ -9,11 +9,13 @@ action_groups:
     - swarm_cluster
     - swarm_config
     - swarm_config_info
+    - swarm_default_backups
     - swarm_disk
     - swarm_disk_info
     - swarm_env
     - swarm_env_info
     - swarm_image
+    - swarm_image_checks
     - swarm_import
     - swarm_info
     - swarm_join_token
@@ -53,6 +55,7 @@ plugin_routing:
     swarm_config: {action_plugin: swarm.cluster.translated}
     swarm_config_info: {action_plugin: swarm.cluster.checked}
     swarm_context: {action_plugin: swarm.cluster.checked}
+    swarm_default_backups: {action_plugin: swarm.cluster.checked}
     swarm_disk: {action_plugin: swarm.cluster.checked}
     swarm_disk_info: {action_plugin: swarm.cluster.checked}
     swarm_engine: {action_plugin: swarm.cluster.checked}
@@ -61,6 +64,7 @@ plugin_routing:
     swarm_export_info: {action_plugin: swarm.cluster.checked}
     swarm_firewall: {action_plugin: swarm.cluster.checked}
     swarm_image: {action_plugin: swarm.cluster.checked}
+    swarm_image_checks: {action_plugin: swarm.cluster.checked}
     swarm_info: {action_plugin: swarm.cluster.checked}
     swarm_join_token: {action_plugin: swarm.cluster.checked}
     swarm_join_token_info: {action_plugin: swarm.cluster.checked}

@@ -141,19 +141,19 @@ class Stack(Declaration):
         try:
             self._desired = select_services(self._desired, params["services"] or (), params["no_deps"], params["prune"])
             self._consent = Consent.from_options(params)
+            self._options = assemble_options(
+                params,
+                self._desired,
+                parse_answer(Origin, params["origin"] or {}),
+                builder=params["builder"] or "",
+                prune=params["prune"] or self._is_absent,
+                versioned=params["versioned"] or not stack_file,
+                local_platform=lambda: params["controller_platform"] or "",
+                lenient=self.check,
+                logins=LoginOptions.from_params(params),
+            )
         except (ClientError, ValueError) as error:
             module.fail_json(msg=str(error))
-        self._options = assemble_options(
-            params,
-            self._desired,
-            parse_answer(Origin, params["origin"] or {}),
-            builder=params["builder"] or "",
-            prune=params["prune"] or self._is_absent,
-            versioned=params["versioned"] or not stack_file,
-            local_platform=lambda: params["controller_platform"] or "",
-            lenient=self.check,
-            logins=LoginOptions.from_params(params),
-        )
         self._deployment = Deployment(self.client, self._desired, self._options, self._consent, self)
 
     def run(self) -> None:

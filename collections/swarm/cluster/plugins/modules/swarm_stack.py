@@ -130,6 +130,24 @@ options:
     type: bool
     default: false
     version_added: 0.7.0
+  pull:
+    description:
+      - With O(mode=compose), take the newest image of each tag, also for base images, as C(swarm deploy --pull) does.
+    type: bool
+    default: false
+    version_added: 0.10.0
+  min_age:
+    description:
+      - With O(pull), take only digests that the cluster has seen for that long, such as V(3d), and none that has failed
+        in this stack. Builds then keep their base images.
+    type: str
+    version_added: 0.10.0
+  no_backup:
+    description:
+      - With O(mode=compose), make no backup before a new image. The label C(swarm.backup.before) still applies.
+    type: bool
+    default: false
+    version_added: 0.10.0
   allow:
     description:
       - The findings that must not stop the deployment, each as C(KIND:SUBJECT), such as V(empty:BANNER). A refusal
@@ -380,6 +398,9 @@ def main():
             "builder": {"type": "str"},
             "platform": {"type": "str"},
             "no_build": {"type": "bool", "default": False},
+            "pull": {"type": "bool", "default": False},
+            "min_age": {"type": "str"},
+            "no_backup": {"type": "bool", "default": False},
             "allow": {"type": "list", "elements": "str", "default": []},
             "take_over": {"type": "bool", "default": False},
             "allow_empty": {"type": "bool", "default": False},
@@ -403,6 +424,8 @@ def main():
         module.fail_json(msg="services is empty; check the variable that should give it")
     if module.params["services"] and (module.params["mode"], module.params["state"]) != ("compose", "present"):
         module.fail_json(msg="services needs mode: compose and state: present")
+    if (module.params["pull"] or module.params["no_backup"]) and module.params["mode"] != "compose":
+        module.fail_json(msg="pull and no_backup need mode: compose; a stack file has resolve_image")
     if module.params["recall"]:
         run_and_exit(module, Recall(module), lambda: None)
     if module.params["state"] == "present" and module.params["desired"] is None:

@@ -269,6 +269,30 @@ class DataWarning(TypedDict, total=False):
     Backups: bool
 
 
+class DefaultBackupsReport(TypedDict, total=False):
+    IsOn: bool
+    PasswordSecret: str
+    Keep: str
+    Zone: str
+    Volumes: list[DefaultVolume]
+    Changed: bool
+
+
+class DefaultBackupsRequest(TypedDict, total=False):
+    Password: str
+    Keep: str
+    Zone: str
+    DryRun: bool
+
+
+class DefaultVolume(TypedDict, total=False):
+    Name: str
+    Hostname: str
+    Size: int
+    Schedule: str
+    Note: str
+
+
 class Deployment(TypedDict, total=False):
     ID: str
     Version: Version
@@ -290,6 +314,7 @@ class Deployment(TypedDict, total=False):
     Inputs: DeploymentInputs
     Evidence: dict[str, str]
     Allowed: dict[str, str]
+    FailedImages: list[str]
     Baseline: Baseline
     Site: SiteCheck
 
@@ -349,6 +374,7 @@ class Ending(TypedDict, total=False):
     Whole: bool
     Aftermath: str
     Allowed: dict[str, str]
+    FailedImages: list[str]
 
 
 class Endpoint(TypedDict, total=False):
@@ -1419,6 +1445,22 @@ class ServiceStatus(TypedDict, total=False):
     CompletedTasks: int
 
 
+class ServiceTag(TypedDict, total=False):
+    Service: str
+    Stack: str
+    Tag: str
+    Digest: str
+    State: str
+    Newer: list[Sighting]
+    CheckedAt: str
+    Reason: str
+
+
+class Sighting(TypedDict, total=False):
+    Digest: str
+    Since: str
+
+
 class Silence(TypedDict, total=False):
     Sent: int
     Unanswered: int
@@ -1475,6 +1517,12 @@ class SwarmSpec(TypedDict, total=False):
     CAConfig: CAConfig
     TaskDefaults: TaskDefaults
     EncryptionConfig: EncryptionConfig
+
+
+class TagReport(TypedDict, total=False):
+    IsDaily: bool
+    Now: str
+    Services: list[ServiceTag]
 
 
 class Tally(TypedDict, total=False):
@@ -1688,6 +1736,7 @@ class VolumeInfo(TypedDict, total=False):
     BackupWarning: str
     BackupPasswords: list[str]
     BackupKeys: str
+    BackupMethod: str
     MoveWarning: str
     Proof: ProofInfo
     Offsite: OffsiteInfo

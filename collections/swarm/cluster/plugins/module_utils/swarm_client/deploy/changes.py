@@ -114,6 +114,7 @@ class BackUp:
     volumes: tuple[str, ...]
     before: tuple[str, ...]
     repository: str
+    is_labelled: bool = True  # the label swarm.backup.before asks for it, and not a new image
 
 
 @dataclass(frozen=True)

@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, NotRequired, TypedDict
 
 from ..api.answers import Json
+from ..api.errors import ClientError, convert_error
 from ..resources.origins import Origin, limit_origin
 from ..resources.previews import PreviewTarget
 from ..resources.registry_logins import LoginOptions
+from ..rules.values import SECOND, duration
 
 STARTED = "running"
 """The condition of a plain `depends_on`."""
@@ -220,6 +223,8 @@ class Options:
     resolve_image: str = "changed"
     rebuild: bool = False
     pull_bases: bool = False
+    min_age: int | None = None  # seconds; see image/updates.py
+    backs_up_images: bool = True  # a service with backups gets one before a new image
     builder: str = ""  # LOCAL, a host, or "" for the manager
     builder_socket: str = ""  # leads to that host's agent
     local_platform: Callable[[], str] = str  # that of the engine of LOCAL; "" if it does not answer
@@ -235,9 +240,24 @@ class Options:
     logins: LoginOptions = field(default_factory=LoginOptions)
 
 
+def _read_min_age(given: Mapping[str, Any], desired: Desired) -> int | None:
+    """Raises ClientError."""
+    if (text := given.get("min_age")) is None:
+        return None
+    if not given.get("pull"):
+        raise ClientError("a minimum age applies only together with pull")
+    if desired.preview or desired.stack_file:
+        raise ClientError("a minimum age does not apply to a preview or a stack file")
+    if re.fullmatch(r"[\d.]*[1-9][\d.]*", text.strip()):
+        raise ClientError(f"the minimum age {text} needs a unit, as in 3d or 12h")
+    with convert_error(ValueError, "the minimum age is not valid"):
+        return int(duration(text) // SECOND)
+
+
 def assemble_options(given: Mapping[str, Any], desired: Desired, origin: Origin, **own: Any) -> Options:
     """Return the options of the command, the module or the Python API. `own` are fields that only one of them sets."""
-    pull = bool(given.get("pull"))
+    min_age = _read_min_age(given, desired)
+    pull = bool(given.get("pull")) and min_age is None
     is_requested = given.get("with_registry_auth")
     logins = LoginOptions(use_docker=not given.get("no_registry_auth"), only_if_needed=not is_requested)
     options = Options(
@@ -245,6 +265,8 @@ def assemble_options(given: Mapping[str, Any], desired: Desired, origin: Origin,
         resolve_image="always" if pull else given.get("resolve_image", "changed"),
         rebuild=pull or bool(given.get("build")),
         pull_bases=pull,
+        min_age=min_age,
+        backs_up_images=not given.get("no_backup"),
         wait=given.get("wait", True),
         timeout=given.get("wait_timeout", given["timeout"]),
         keep_task=given.get("keep_task", ()),

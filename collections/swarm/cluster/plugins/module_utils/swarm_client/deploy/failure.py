@@ -11,6 +11,7 @@ from ..resources import history
 from .changes import NOT_APPLIED
 from .data import folder_reading
 from .deployment import Deployment
+from .image.updates import list_failed_images
 from .phases.planning import Release
 from .progress import FAILED, READY, RETURNED
 from .retreat import Retreat, describe_forward
@@ -32,6 +33,10 @@ def return_on_failure(
     try:
         yield
     except RolloutError as error:
+        if rollout.culprit:  # else a request or a backup has failed
+            started = [short for short in release.plan.services if short in rollout.services]
+            failed = list_failed_images(deployment.desired, release.state, release.plan, started, rollout.culprit)
+            recorder.failed_images = failed
         try:
             lock.confirm()
             lines = _return_release(deployment, release, rollout, lock, recorder, error)
@@ -71,14 +76,20 @@ def _return_release(
     if move.is_refuted and not jobs and (newer := release.list_newer_versions(failed, back)):
         if forward := retreat.go_forward(back.state.stack, move, newer, back.spared):
             recorder.is_whole, recorder.aftermath = True, history.FORWARD
-            return [error.cause, *describe_forward(move, forward), CORRECT, *back.data_advice]
+            return [
+                error.cause,
+                *describe_forward(move, forward),
+                CORRECT,
+                *dict.fromkeys([*back.data_advice, *back.data_command]),
+            ]
         retreat.tell("The newer version is no better. Rolling back again.")
         back = release.prepare_return(access, consent, options.uses_key) or back
         move = retreat.move(back.state, back.plan)
     if move.error is not None:
         names = ", ".join(failed.list_with_own_version(move.rollout.services))
         undone = [f"on the failed release's version: {names}"] if names else []
-        return [error.cause, f"the rollback of the release has failed too: {move.cause}", *undone, REPAIR]
+        way_back = back.data_command if move.is_refuted else []
+        return [error.cause, f"the rollback of the release has failed too: {move.cause}", *undone, REPAIR, *way_back]
     retreat.finish(move)
     # A migration that still runs may break the site after its check.
     is_seen = move.site is not None and move.site.state == READY and not was_migrating

@@ -13,7 +13,7 @@ from ..api.objects import Blob, inspect_node, list_blobs, list_networks, list_no
 from ..api.parts import image_of, labels_of, placement_of, volume_options_of
 from ..api.reading import Access
 from ..api.schema import Cluster, NetworkResource, Node, ServiceSpec, TaskSpec
-from ..resources import history, networks, patch, volumes
+from ..resources import history, networks, patch, tags, volumes
 from ..resources.image_copies import list_image_hosts
 from ..resources.patch import read
 from ..resources.publications import list_publications
@@ -33,7 +33,7 @@ from .data.kept_folders import may_have_data
 from .data.project_folders import parse_folder_path
 from .data.storage import User
 from .desired import LOCAL, Desired, Options
-from .image import lost, platforms
+from .image import lost, platforms, updates
 from .image.images import BuiltImages, choose_reference, collect_images, list_declared_folders, query_each
 from .plan.services import read_wanted
 from .state import Image, State, expand_slots, list_mounts, make_stack_filter, name_repository
@@ -88,6 +88,9 @@ def _add_images_and_data(access: Access, services: Services, desired: Desired, s
     if not all(map(state.find_service, desired.services)):
         state = add_departed_services(access, state)
     state = replace(state, imageless=lost.find_imageless(access.client, desired, state))
+    if options.min_age is not None and state.level >= levels.TAG_CHECKS:
+        seen = tags.read_tags(access.client, desired.name)
+        state = replace(state, updates=updates.choose_updates(desired, state, seen, options.min_age))
     images = {short: _resolve_image(services, desired, short, state, options) for short in desired.services}
     if not state.manager or state.level < levels.KEPT_FOLDERS:
         return replace(state, images=images)
@@ -241,6 +244,12 @@ def _resolve_image(services: Services, desired: Desired, short: str, state: Stat
     if step.get("never_pulls") and resolve != "never":
         copy = services.find_local_image(image_name(declared))
         resolve = "always" if copy else "changed"
+    if (update := state.updates.get(short)) and not old.endswith(update.digest):
+        # The registry must still have it. Its platforms may differ from those of the tag's newest digest.
+        answer = services.look_up(f"{image_name(declared)}@{update.digest}", "The service keeps its present build.")
+        resolve, copy = "always" if answer else "changed", answer
+    elif options.min_age is not None and not (has_lost_pin or copy):
+        resolve = "changed" if update or "@" in declared else "always"
     services.pin(pin, current, declared, resolve, given["placement"]["platforms"], copy)
     services.log_in(pin, current, renews=state.level < levels.ANONYMOUS_RETRY)
     spec = read_wanted(pin)

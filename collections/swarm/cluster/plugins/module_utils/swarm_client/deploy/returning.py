@@ -27,7 +27,7 @@ from .changes import Plan, Remove, Repeat, describe_migrations
 from .checking import find_contested_names
 from .checks.variables import review_rollback
 from .data import folder_reading, merges, writes
-from .data.backup_plans import advise_data_restore
+from .data.backup_plans import advise_data_restore, advise_rollback_with_data
 from .deployed import collect_specs, plan_restart, read_deployed
 from .desired import Desired
 from .graphs import collect_reachable, parse_dependencies
@@ -46,7 +46,7 @@ class Return:
     """The way back. `returned` has the names in the file, and `report` the lines to print once the plan is applied.
 
     `former`: the services that it restores. `spared`: those that stay.
-    `data_advice`: how to get the data from before a migration."""
+    `data_advice`: how to get the data from before a migration or a new image. `data_command` is its last line."""
 
     state: State
     plan: Plan
@@ -55,6 +55,7 @@ class Return:
     former: dict[str, KeptService]
     spared: set[str]
     data_advice: list[str]
+    data_command: list[str]
 
 
 def prepare_rollback(
@@ -116,20 +117,23 @@ class FailedRelease:
             report.append(f"still on another image than deployment {good.number}: {', '.join(leftovers)}")
         # A rollback would cut an import short, or restore a version that is known not to work.
         is_harmful = INITIALISING in reasons.values() or find_refutation(state)
+        command = advise_rollback_with_data(state.history, good.number)
         if (reasons or leftovers) and not is_harmful:
-            report.append(f"`swarm rollback {good.number}` returns these services too.")
+            without = ", on their present data" if command else ""
+            report.append(f"`swarm rollback {good.number}` returns these services too{without}.")
+        report += command if reasons or leftovers else []
         migrations = [it for it in find_newer_jobs(former, state) if it not in self.plan.smoke_tests]
         report += [describe_migrations(migrations, old)] if old and migrations else []
         advice = advise_data_restore(state.history, good.number, state.volumes, former, state.level)
         returned += map(state.to_short_name, plan.removed_services)
         plan.changes += self._remove_smoke_tests(state)
-        advice = advice if old and migrations else []
-        return Return(state, plan, returned, report, former, {*untouched, *reasons}, advice)
+        advice = [*(advice if old and migrations else []), *([] if reasons or leftovers else command)]
+        return Return(state, plan, returned, report, former, {*untouched, *reasons}, advice, command)
 
     def list_newer_versions(self, failed: Rollout, back: Return) -> list[dict[str, ServiceSpec]]:
         """Return the specs by name of each version that may work if the old one does not, the newest first."""
         before = {name: service["Spec"] for name, service in self.before.services.items()}
-        versions = [self._omit_culprit(failed, before)] if failed.has_migrated() and not failed.was_down else []
+        versions = [self._omit_culprit(failed, before)] if failed.may_start_all() and not failed.was_down else []
         old = _omit_jobs({name: service["Spec"] for name, service in back.former.items()})
         return [it for it in (*versions, before) if _omit_jobs(it) != old]  # `before` may be an unfinished release
 

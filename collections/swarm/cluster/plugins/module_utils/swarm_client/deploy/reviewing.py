@@ -36,7 +36,7 @@ from .checks import (
 from .data import new_volumes
 from .data.outer_folders import check_outer_folders
 from .desired import Desired, Options
-from .image import lost, platforms
+from .image import lost, platforms, updates
 from .plan import selection
 from .plan.first_imports import check_first_imports
 from .plan.objects import EXTERNAL
@@ -104,6 +104,7 @@ def _run_checks(review: Review) -> Iterator[Finding]:
     yield from selection.check_selection(desired, state, plan)
     yield from former_name.check_former_name(desired, state, plan)
     yield from find_failed_pulls(review.services, desired, state, options)
+    yield from updates.review_updates(desired, state, plan) if options.min_age is not None else ()
     yield from find_forbidden_images(review.services, desired, state, options)
     if desired.stack_file:
         return

@@ -51,8 +51,10 @@ from .plan.services import find_repeat_reason, force_new_tasks
 from .state import FILES, State, list_mounts
 from .traffic import public_ports, route_moves
 
+NO_DATA_CHANGES = "No data changes: volumes and databases stay as newer versions have left them."
 
-def choose_deployment(state: State, number: int | None) -> Entry:
+
+def choose_deployment(state: State, number: int | None, *, with_data: bool = False) -> Entry:
     """Return the history entry to restore. Raises ClientError.
 
     The default is the last good deployment after a failure, and otherwise the one before it. After a rollback it is an
@@ -64,12 +66,12 @@ def choose_deployment(state: State, number: int | None) -> Entry:
             raise ClientError(f"deployment {number} of {state.stack} cannot be restored: {choices}")
         return entries[number]
 
-    if kept and state.services and (forward := find_refutation(state)):
+    if kept and state.services and not with_data and (forward := find_refutation(state)):
         raise ClientError(
             f"deployment {forward.number} has found that deployment {kept[-1].number} fails the check, "
             "so nothing was changed",
             remedy=f"deploy a corrected version, or run `swarm rollback {kept[-1].number}`; "
-            "if a migration has broken that version, restore the data first",
+            "if a migration has broken that version, restore the data first, or add --with-data",
         )
 
     def find_version(entry: Entry) -> int:
@@ -122,7 +124,7 @@ def plan_rollback(state: State, kept: dict[str, KeptService], spared: Collection
             fact = f"service {name} is not restored, because it may be a migration; a worker needs `restart: always`"
             plan.warn(NOT_APPLIED, name, fact)
     plan.notes += public_ports.describe_opened_ports(state, plan)
-    plan.notes.append("No data changes: volumes and databases stay as newer versions have left them.")
+    plan.notes.append(NO_DATA_CHANGES)
     if any(FILES in read_mount_labels(mount) for change in declared.values() for mount in list_mounts(change.spec)):
         plan.notes.append("Merged folders get that deployment's files, except those that a task has changed.")
     plan.notes.append(f"No migration or other job runs{': ' + ', '.join(sorted(skipped)) if skipped else ''}.")

@@ -8,6 +8,8 @@ from __future__ import annotations
 
 import contextlib
 
+from ..api.failover import write_once
+from ..resources import tags
 from .changes import Plan
 from .checking import read_route_warnings
 from .deployment import Deployment
@@ -41,8 +43,16 @@ def deploy_project(deployment: Deployment, build: Build = build_and_plan) -> Non
         raise late_error
 
 
+def _check_tags(deployment: Deployment) -> None:
+    """Let the cluster see the newest digests, so that their age begins to count. A dry run does that too."""
+    if deployment.options.min_age is not None and deployment.access.ask("/swarm"):
+        tags.require_level(deployment.client, "a minimum age")
+        write_once(lambda: tags.check_tags(deployment.client, deployment.desired.name))
+
+
 def deploy(deployment: Deployment) -> None:
     """Deploy a project, a preview or a stack file, and wait as the options say. Raises ClientError."""
+    _check_tags(deployment)
     if deployment.desired.stack_file:
         deploy_stack_file(deployment)
     elif target := deployment.desired.preview:
@@ -58,6 +68,7 @@ def plan_dry_run(deployment: Deployment) -> Plan:
     target, outcome = deployment.desired.preview, deployment.outcome
     if target and not target["exists"]:
         return PreviewSteps(deployment, target).plan_new_preview()
+    _check_tags(deployment)
     if deployment.access.ask("/swarm"):
         require_same_variables(deployment)
     plan = deployment.takeover.repeat_step(lambda: plan_release(deployment), deployment.images.forget_all).plan

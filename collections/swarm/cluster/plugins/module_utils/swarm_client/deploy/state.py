@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable
 from dataclasses import dataclass, field
+from typing import NamedTuple
 
 from ..api.answers import Json
 from ..api.objects import Blob
@@ -65,6 +66,14 @@ class Image:
     is_unread: bool = False  # the folders matter, but no host has the image
 
 
+class Update(NamedTuple):
+    """`digest` is the service's present one if no other qualifies. `error`: why there may be a newer one."""
+
+    digest: str
+    notes: list[str]
+    error: str = ""
+
+
 @dataclass(frozen=True)
 class Donor:
     """A running task whose copy of content a new volume takes over."""
@@ -112,6 +121,7 @@ class State:
     unmanaged_data: frozenset[str] = frozenset()  # of the volumes that are backed up first: those that only hosts have
     built: dict[str, Json] = field(default_factory=dict)  # by digest
     images: dict[str, Image] = field(default_factory=dict)  # by the service's name in the file
+    updates: dict[str, Update] = field(default_factory=dict)  # of --min-age, by the service's name in the file
     imageless: frozenset[str] = frozenset()  # the services without a build whose image no host has any more
     image_hosts: dict[str, list[HostImage]] = field(default_factory=dict)  # by reference: the hosts' answers so far
     volume_files: dict[str, VolumeFiles] = field(default_factory=dict)  # by volume

@@ -79,6 +79,7 @@ class Recorder:
         self._earlier = {entry.id for entry in earlier}
         self.is_whole = False  # an end at this moment would leave no mix of two releases
         self.aftermath = ""
+        self.failed_images: list[str] = []
 
     @property
     def entry_id(self) -> str:
@@ -132,6 +133,8 @@ class Recorder:
                     ending = Ending(Result=result, Allowed=self.allowed, Whole=self.is_whole)
                     if self.aftermath:
                         ending["Aftermath"] = self.aftermath
+                    if self.failed_images:
+                        ending["FailedImages"] = self.failed_images
                     _write_twice(lambda: self._client.post(path, ending), lambda: self._find_own_entry(result))
 
     @contextlib.contextmanager

@@ -71,6 +71,7 @@ _ROWS = (
     Label("swarm.backup.schedule", Place.SERVICE, levels.BACKUPS, level_with_zone=levels.TIME_ZONES),
     *_make_rows(Place.SERVICE, levels.BACKUPS, "swarm.backup.keep", "swarm.backup.command", "swarm.backup.volumes"),
     *_make_rows(Place.SERVICE, levels.BACKUPS, "swarm.backup.max_pause"),
+    *_make_rows(Place.SERVICE, levels.DEFAULT_BACKUPS, "swarm.backup.default"),
     *_make_rows(Place.SERVICE, levels.MIGRATION_BACKUPS, "swarm.backup.before"),
     *_make_rows(Place.SERVICE, levels.PROOFS, "swarm.backup.verify", "swarm.backup.verify_command"),
     *_make_rows(Place.SERVICE, levels.PROOFS, "swarm.backup.verify_within", "swarm.backup.verify_start"),

@@ -27,5 +27,6 @@ COMPANION_VOLUMES = 7  # a new volume starts on the host of its service's other 
 ROUTE_TAKEOVER = 7  # the taker's check decides who gets the requests; below it, only guarded paths are shared
 
 IPV6_PORTS = PRIVATE_FILES = ISOLATED_PREVIEWS = ORIGINAL_READS = USAGE = 8
+DEFAULT_BACKUPS = TAG_CHECKS = 8
 DATA_NOTES = 8  # hosts keep host names and unfinished initialisations with the data
 ANONYMOUS_RETRY = 8  # hosts pull without a login that the registry refuses

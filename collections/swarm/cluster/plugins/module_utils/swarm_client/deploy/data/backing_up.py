@@ -39,11 +39,11 @@ class BackupMaker:
                     self._recorder.note_backup(member, started.job, before)
                     self._made.append({"Volume": member, "Before": before, "Snapshot": snapshot})
             except ClientError as error:
+                way_out = f"remove the label swarm.backup.before of {change.short}"
                 raise ClientError(
                     f"the backup of volume {name} failed, so the deployment stops before {before}: {error.reason}\n"
                     f"Fix the cause and deploy again. To continue without a backup, "
-                    f"remove the label swarm.backup.before "
-                    f"of {change.short}."
+                    f"{way_out if change.is_labelled else 'add --no-backup, or no_backup in Ansible'}."
                 ) from None
             saved.update(started.volumes)
 

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 
-from ...api.parts import labels_of, replicas_of, spec_of
-from ...api.schema import DeploymentBackup, KeptService, ServiceSpec, VolumeInfo
+from ...api.parts import image_of, labels_of, replicas_of, spec_of
+from ...api.schema import DeploymentBackup, KeptService, Mount, ServiceSpec, VolumeInfo
 from ...resources.backup_jobs import ID
 from ...resources.blobs import BACKUP_PASSWORD
 from ...resources.origins import Entry
@@ -17,8 +17,8 @@ from ...rules import keep_rules, levels
 from ...rules.findings import Finding, Kind, Severity
 from ...rules.words import format_stamp, split_list
 from ..changes import INVALID, BackUp, DeclareService, Plan
-from ..desired import Desired
-from ..graphs import Needs, add_waits
+from ..desired import Desired, Options
+from ..graphs import Needs, add_waits, collect_reachable
 from ..state import SERVICE_NAME, SLOT, State, list_mounts
 from .kept_folders import FOLDER
 from .project_folders import read_mount_labels
@@ -61,6 +61,52 @@ def plan_backups(
             )
             plan.findings.append(Finding(INVALID, short, desired.prefix_place(short, "Labels", text)))
     return backups, needs
+
+
+def plan_image_backups(
+    desired: Desired,
+    state: State,
+    declared: dict[str, DeclareService],
+    planned: list[BackUp],
+    options: Options,
+    plan: Plan,
+) -> list[BackUp]:
+    """Return the backups before new images that the project does not build: such a program may convert its data.
+
+    In a run that updates tags, the volumes of the services that it depends on count too. Other runs leave them alone,
+    because a pipeline may bring a new image many times a day."""
+    before: dict[str, list[str]] = {}  # by the service that has the volumes
+    steps = (desired.whole or desired).steps
+    for short, change in declared.items() if options.backs_up_images else ():
+        former = state.find_last_spec(short)
+        if former and not steps[short]["build"] and image_of(former) != image_of(change.spec):
+            updates_tags = options.resolve_image == "always" or options.min_age is not None
+            needed = (
+                collect_reachable([short], lambda it: steps[it]["after"] if it in steps else ()) if updates_tags else []
+            )
+            for owner in sorted({short, *needed}):
+                before.setdefault(owner, []).append(short)
+    backups, methods = [], {volume["Name"]: volume.get("BackupMethod") for volume in state.volumes}
+    for owner, due in before.items():
+        written = {name for name in _list_written(state.find_spec(owner)) if methods.get(name)}
+        written -= {name for it in planned if set(due) <= set(it.before) for name in it.volumes}
+        service = state.find_service(owner)
+        is_running = service is not None and any(it["ServiceID"] == service["ID"] for it in state.running_tasks)
+        if dumps := sorted(name for name in written if methods[name] == "dump" and not is_running):
+            plan.notes.append(
+                f"No dump of {', '.join(dumps)} is made before {', '.join(due)}, because {owner} does not run."
+            )
+        if names := tuple(sorted(written - set(dumps))):
+            backups.append(BackUp(owner, names, tuple(due), "", is_labelled=False))
+    return backups
+
+
+def _list_written(spec: ServiceSpec | None) -> Iterator[str]:
+    """Yield the names of the volumes that a service writes to."""
+    if spec is not None:
+        yield from _expand_names(
+            spec, [it for it in list_mounts(spec) if it.get("Type") == "volume" and not it.get("ReadOnly")]
+        )
 
 
 def add_backups(backups: list[BackUp], plan: Plan) -> None:
@@ -119,14 +165,19 @@ def list_covered(spec: ServiceSpec) -> Iterator[str]:
         mounts = [it for it in mounts if it["Target"] in targets]
     elif COMMAND in labels:
         mounts = [it for it in mounts if FOLDER not in read_mount_labels(it)] or mounts
+    return _expand_names(spec, mounts)
+
+
+def _expand_names(spec: ServiceSpec, mounts: list[Mount]) -> Iterator[str]:
     for slot in range(1, (replicas_of(spec) or 1) + 1):
-        yield from (SLOT.sub(str(slot), SERVICE_NAME.sub(spec["Name"], it["Source"])) for it in mounts)
+        yield from (SLOT.sub(str(slot), SERVICE_NAME.sub(spec["Name"], it.get("Source", ""))) for it in mounts)
 
 
 def _has_backups(short: str, names: tuple[str, ...], state: State) -> bool:
     """Return whether the cluster can back the volumes up as it is now. It remembers the labels of a removed service."""
     spec = state.find_last_spec(short) or {}
-    return REPOSITORY in labels_of(spec) and state.managed_names.issuperset(names)
+    covered = {volume["Name"] for volume in state.volumes if volume.get("BackupMethod")}
+    return (REPOSITORY in labels_of(spec) and state.managed_names.issuperset(names)) or covered.issuperset(names)
 
 
 def reject_stack_file_backups(desired: Desired) -> list[Finding]:
@@ -147,17 +198,32 @@ def describe_backup(backup: DeploymentBackup) -> str:
     return f"{kind} {backup['Snapshot']['ID'][:ID]} of volume {backup['Volume']}"
 
 
+def find_first_backups(history: list[Entry], number: int) -> dict[str, tuple[Entry, DeploymentBackup]]:
+    """Return each volume's first backup after a deployment, with the entry that has made it."""
+    first: dict[str, tuple[Entry, DeploymentBackup]] = {}
+    for entry in (it for it in history if it.number > number):
+        for backup in list_finished_backups(entry):
+            first.setdefault(backup["Volume"], (entry, backup))
+    return first
+
+
+def advise_rollback_with_data(history: list[Entry], number: int) -> list[str]:
+    """Return the line with the command that restores a deployment and its data, if backups of files allow that."""
+    backups = [backup for _entry, backup in find_first_backups(history, number).values()]
+    if not backups or any(it["Snapshot"]["Dump"] for it in backups):
+        return []
+    names, moment = ", ".join(it["Volume"] for it in backups), min(it["Snapshot"]["Time"] for it in backups)
+    result = f"returns the services and {names} to {format_stamp(moment)}, and sets the newer data aside"
+    return [f"`swarm rollback {number} --with-data` {result}."]
+
+
 def advise_data_restore(
     history: list[Entry], number: int, volumes: Sequence[VolumeInfo], services: Mapping[str, KeptService], level: int
 ) -> list[str]:
     """Explain how to get the data that deployment `number` has left: each volume's first backup after it. `volumes` are
     the managed ones, and `services` those after the rollback, by name."""
-    first: dict[str, tuple[Entry, DeploymentBackup]] = {}
-    for entry in (it for it in history if it.number > number):
-        for backup in list_finished_backups(entry):
-            first.setdefault(backup["Volume"], (entry, backup))
     together: dict[str, list[tuple[Entry, DeploymentBackup]]] = {}
-    for name, (entry, backup) in first.items():
+    for name, (entry, backup) in find_first_backups(history, number).items():
         if has_restored_data([entry], [it for it in volumes if it["Name"] == name]):  # again, it would lose writes
             continue
         together.setdefault(backup["Snapshot"].get("Job") or backup["Volume"], []).append((entry, backup))

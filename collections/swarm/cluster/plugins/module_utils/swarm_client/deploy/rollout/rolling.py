@@ -189,10 +189,11 @@ class Rollout:
         """Return the specs of the plan, also those that were not sent, by the services' names in the cluster."""
         return {change.name: self._applier.complete_spec(change) for change in self._due.values()}
 
-    def has_migrated(self) -> bool:
-        """Return whether all jobs that other services wait for have completed."""
+    def may_start_all(self) -> bool:
+        """Return whether all backups are made, and all jobs that other services wait for have completed."""
+        has_backups = all(self._applier.has_applied(it) for it in self._plan.changes if isinstance(it, BackUp))
         awaited = {job for needs in self._plan.needs.values() for job, wait in needs.items() if wait == "completed"}
-        return all(self.statuses[job].state == READY for job in awaited)
+        return has_backups and all(self.statuses[job].state == READY for job in awaited)
 
     def has_bad_answers(self) -> bool:
         """Return whether the run has failed because of what the services answer, although their tasks run."""

@@ -1,0 +1,73 @@
+"""Chooses the digests of `--min-age`: the newest that the cluster has seen for that long, unless it has failed here.
+
+A tag that moves each night never gets old enough itself, so an earlier digest counts too. No I/O.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from ...api.parts import image_of
+from ...api.schema import Sighting, TagReport
+from ...resources.origins import Entry
+from ...resources.service_values import image_name
+from ...rules.findings import Finding
+from ...rules.words import format_age, parse_stamp
+from ..changes import NO_IMAGE, Plan
+from ..desired import Desired
+from ..state import State, Update
+
+
+def choose_updates(desired: Desired, state: State, report: TagReport, min_age: int) -> dict[str, Update]:
+    """Return the choice for each service that keeps its tag, by its name in the file. `min_age` is in seconds."""
+    rows, updates = {row["Service"]: row for row in report["Services"]}, {}
+    for short, given in desired.services.items():
+        row, present = rows.get(desired.to_full_name(short)), image_of(state.find_spec(short))
+        is_own_choice = (
+            desired.steps[short]["build"] or desired.steps[short].get("never_pulls") or "@" in given["image"]
+        )
+        if row is None or not row["Digest"] or is_own_choice or image_name(present) != image_name(given["image"]):
+            continue
+        digest, notes = row["Digest"], []
+        for sighting in reversed(row["Newer"]):
+            if obstacle := _find_obstacle(sighting, state.history, parse_stamp(report["Now"]), min_age):
+                notes.append(f"{short} does not get {row['Tag']}@{sighting['Digest'][:19]}: {obstacle}.")
+            else:
+                digest = sighting["Digest"]
+                break
+        updates[short] = Update(digest, notes[:3], row["Reason"])
+    return updates
+
+
+def _find_obstacle(sighting: Sighting, history: Sequence[Entry], now: float, min_age: int) -> str:
+    for entry in reversed(history):
+        if any(image.endswith(f"@{sighting['Digest']}") for image in entry.failed_images):
+            verb = "has rolled it back" if entry.restores else "has failed with it"
+            return f"deployment {entry.number} {verb}; --pull without --min-age tries it again"
+    age = now - parse_stamp(sighting["Since"])
+    return f"the cluster has seen it for only {format_age(age)}" if age < min_age else ""
+
+
+def review_updates(desired: Desired, state: State, plan: Plan) -> Iterator[Finding]:
+    """Note what waits, and what no age applies to. Yield a refusal for each tag that could not be checked."""
+    for short, given in desired.services.items():
+        update, present = state.updates.get(short), image_of(state.find_spec(short))
+        if update is not None:
+            plan.notes += update.notes
+        elif not desired.steps[short]["build"] and state.images[short].reference != present:
+            plan.notes.append(f"--min-age does not apply to {short}, which has no earlier digest of {given['image']}.")
+        if update is not None and update.error:
+            fact = desired.prefix_place(
+                short, "Image", f"cannot look up the newest build of {given['image']}: {update.error}"
+            )
+            remedy = "Check the registry. To renew a stored login, deploy without --pull first. No service was changed."
+            yield Finding(NO_IMAGE, image_name(given["image"]), fact, remedy)
+    if any(not recipe["folder"] for recipe in desired.builds.values()):
+        plan.notes.append("With --min-age, builds keep their base images.")
+
+
+def list_failed_images(desired: Desired, state: State, plan: Plan, started: Sequence[str], culprit: str) -> list[str]:
+    """Return the new images that a failure counts against: the failed service's, or else all that have started."""
+    new = {short: image_of(plan.services[short].spec) for short in started if not desired.steps[short]["build"]}
+    new = {short: it for short, it in new.items() if "@" in it and it != image_of(state.find_spec(short))}
+    return [new[culprit]] if culprit in new else sorted(set(new.values()))

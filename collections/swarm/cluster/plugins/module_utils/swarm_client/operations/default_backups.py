@@ -1,0 +1,67 @@
+"""Turns default backups on and off. `swarm backup` and swarm_default_backups both call it. All raise ClientError."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+
+from ..api.client import Client
+from ..api.schema import DefaultBackupsReport, DefaultBackupsRequest
+from ..resources import volumes
+from ..rules import levels
+from ..rules.words import format_count, format_size
+from . import usage
+
+PATH = "/swarm-agent/v1/default-backups"
+OFF = DefaultBackupsReport(IsOn=False, PasswordSecret="", Keep="", Zone="", Volumes=[], Changed=False)
+
+
+def read_status(client: Client) -> DefaultBackupsReport:
+    """An older cluster has none."""
+    report: DefaultBackupsReport = OFF
+    if volumes.read_feature_level(client) >= levels.DEFAULT_BACKUPS:
+        report = client.get(PATH)
+    return report
+
+
+def require_level(client: Client) -> None:
+    volumes.require_release(client, levels.DEFAULT_BACKUPS, "a default for backups", "give each service backup labels")
+
+
+def turn_on(client: Client, password: str, keep: str, zone: str, *, dry_run: bool = False) -> DefaultBackupsReport:
+    """An empty value stays as it is."""
+    require_level(client)
+    report: DefaultBackupsReport = client.post(
+        PATH, DefaultBackupsRequest(Password=password, Keep=keep, Zone=zone, DryRun=dry_run)
+    )
+    return report
+
+
+def turn_off(client: Client) -> None:
+    client.delete(PATH)
+
+
+def describe_space(client: Client, report: DefaultBackupsReport) -> tuple[list[str], list[str]]:
+    """Return lines about the disk space that the backups need, and a warning for each host that may lack it."""
+    covered, sizes = [it for it in report["Volumes"] if it["Schedule"]], defaultdict(list)
+    for volume in (it for it in covered if it["Size"] >= 0):
+        sizes[volume["Hostname"]].append(volume["Size"])
+    if not covered:
+        return [], []
+    measured = usage.read_usage(client, [usage.HOSTS])
+    total, copies = sum(map(sum, sizes.values())), min(len(measured["Hosts"]), 2)
+    lines = [
+        f"The first backups need up to {format_size(total * copies)} of disk space"
+        f"{', because two hosts keep each' if copies > 1 else ''}. Later ones add only what has changed."
+    ]
+    if unmeasured := sum(it["Size"] < 0 for it in covered):
+        lines.append(f"That leaves out {format_count(unmeasured, 'volume')} of unknown size.")
+    warnings = []
+    for host, own in sorted(sizes.items()):
+        free = min((it["Limit"] - (it["Used"] or 0) for it in measured["Disks"] if it["Host"] == host), default=None)
+        needs = (
+            f"{host} needs up to {format_size(sum(own))} for its volumes, and {format_size(max(own))} during a backup"
+        )
+        lines.append(f"  {needs}; its free space is {'unknown' if free is None else format_size(free)}")
+        if free is not None and free < sum(own) + max(own):
+            warnings.append(f"backups may fail: {needs}, but has {format_size(free)} free")
+    return lines, warnings

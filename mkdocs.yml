@@ -51,6 +51,7 @@ nav:
           - how-to/workers.md
           - how-to/uploads.md
           - how-to/registries.md
+          - how-to/updates.md
           - how-to/socket.md
           - how-to/from-compose.md
       - Names and HTTPS:
@@ -108,6 +109,7 @@ nav:
           - reference/daily-work.md
           - reference/builds.md
           - reference/images.md
+          - reference/updates.md
           - reference/env.md
           - reference/undo.md
           - reference/project-folders.md

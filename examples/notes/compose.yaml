@@ -54,18 +54,10 @@ services:
       interval: 2s
       timeout: 10s
       retries: 30
-    deploy:
-      labels:
-        swarm.backup.repository: ${BACKUPS:-cluster}
-        swarm.backup.password: backup_password
-        swarm.backup.schedule: 0 3 * * *
-        swarm.backup.keep: daily=7,weekly=4
 
 volumes:
   data:
 
-secrets:                              # their values come from the file .env
+secrets:                              # the value comes from the file .env
   db_password:
     environment: DB_PASSWORD
-  backup_password:
-    environment: BACKUP_PASSWORD

@@ -21,7 +21,8 @@ CASES = {
     "first deployment": ("SITE={0}.test swarm -p {0} deploy", "swarm -p {0} down --forget --yes"),
     "first preview": ("swarm deploy --preview {0}", "swarm preview rm {0}"),
 }
-SET_UP = """printf 'DB_PASSWORD=first-value\\nBACKUP_PASSWORD=second-value\\n' > .env
+SET_UP = """printf 'DB_PASSWORD=first-value\\n' > .env
+swarm backup on --yes
 swarm deploy
 swarm volume backup notes_data
 swarm preview set notes --domain preview.test --seed notes

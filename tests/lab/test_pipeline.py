@@ -29,7 +29,7 @@ pytestmark = [pytest.mark.lab, pytest.mark.story, pytest.mark.timeout(1800)]
 
 PAGE = ROOT / "docs" / "how-to" / "pipelines.md"
 GITHUB, GITLAB = re.findall(r"```yaml\n(.*?)```", PAGE.read_text(), re.DOTALL)
-PASSWORDS = {"DB_PASSWORD": "first-s3cret", "BACKUP_PASSWORD": "second-s3cret"}
+PASSWORDS = {"DB_PASSWORD": "first-s3cret"}
 BASE_IMAGE = "python:3.13-alpine"
 MOST_LINES = 50
 

@@ -47,7 +47,7 @@ def story(lab, tmp_path_factory):
     first, home = cluster(lab), tmp_path_factory.mktemp("previews")
     stand_ins.load(lab.home, first.name)
     folder = shutil.copytree(ROOT / "examples" / "notes", home / "notes")
-    (folder / ".env").write_text("DB_PASSWORD=of-production\nBACKUP_PASSWORD=of-backups\n")
+    (folder / ".env").write_text("DB_PASSWORD=of-production\n")
     admin = deploying.RemoteProject(first, folder, deploying.laptop(lab, home, first))
     user = KeyUser(lab, home, "ci")
     with routers(first, [first]) as trust, closing(PrivateEngine()) as engine:
@@ -61,7 +61,8 @@ def story(lab, tmp_path_factory):
         admin.deploy("-p", "notes-staging", SITE="staging.test", DB_PASSWORD="of-staging")
         first.docker("node update --availability active host1")
         assert visit(first, trust, "https://staging.test/", "seeded row").status == 201
-        admin.type(f"""swarm volume backup notes-staging_data
+        admin.type(f"""swarm backup on --yes
+            swarm volume backup notes-staging_data
             swarm -p notes-staging stop
             swarm preview set notes --domain preview.test --seed notes-staging
             swarm -p notes-previews env set DB_PASSWORD=of-staging

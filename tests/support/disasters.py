@@ -90,13 +90,13 @@ class NotesCluster:
     def deploy(self) -> None:
         """Follow the tutorial up to the first deployment."""
         shutil.copytree(ROOT / "examples" / "notes", self.project)
-        passwords = (f"{name}_PASSWORD={secrets.token_hex(16)}\n" for name in ("DB", "BACKUP"))
-        (self.project / ".env").write_text("".join(passwords))
+        (self.project / ".env").write_text(f"DB_PASSWORD={secrets.token_hex(16)}\n")
         first, *others = self.lab
         stand_ins.load(self.lab.home, first.name)
         first.engine("save", "--output", str(self._images), *stand_ins.RECIPES, timeout=300)
         self.give_images(others)
         self.run(f"swarm init {self.servers(*self.lab.hosts)}")
+        self.run("swarm backup on --yes")
         self.run("swarm deploy")
         self.root = self.run("swarm route ca").out
         self.fingerprint = eventually(lambda: self.served_by(first.name)[0], 120)

@@ -91,13 +91,13 @@ def load_into_engine(home: Home, socket: Path) -> list[str]:
     for name, recipe in RECIPES.items():
         if VERSION not in attempt([*engine, "image", "inspect", "--format", "{{.Comment}}", name]).stdout:
             changes = [f"--change={change}" for change in recipe.changes]
-            run([*engine, "import", "--message", VERSION, *changes, str(_archives(home) / name), name], timeout=900)
+            run([*engine, "import", "--message", VERSION, *changes, str(find_archives(home) / name), name], timeout=900)
             loaded.append(name)
     run([*engine, "tag", "postgres:17-trixie", "postgres:17"])  # for other projects, and the examples of releases
     return loaded
 
 
-def _archives(home: Home) -> Path:
+def find_archives(home: Home) -> Path:
     """The folder with an archive for each image. The first call downloads the packages."""
     cache = home.cache / "stand-ins"
     cache.mkdir(parents=True, exist_ok=True)

@@ -10,6 +10,7 @@ from swarm_agent.api import http1
 from swarm_agent.api.engine_queries import EngineClient
 from swarm_agent.api.frontdoor import FrontDoor
 from swarm_agent.api.keyed.door import KeyDoor
+from swarm_agent.images import registries
 from swarm_agent.manager.control import levels
 from swarm_agent.manager.control.cluster import complete_spec
 from swarm_agent.manager.leader import Leader
@@ -34,6 +35,7 @@ from .engines import Engines
 from .hosts import Host
 from .programs import Programs
 from .project import STACK
+from .publisher import Publisher
 from .site import Site
 
 KEY = "ci"
@@ -64,6 +66,7 @@ class Cluster(volume_world.World):
         super().__init__(seed)
         self.project, self.programs, self.site = project, Programs(self), Site(self)
         self.snapshots, self.saved, self.killed_migrations = defaultdict(list), {}, []
+        self.publisher = Publisher()
         self.on_step = self.site.follow_tasks
         self._manager, self._elections = kit.Manager(self.store), asyncio.Lock()
         node = ManagerNode(self._manager, "active", kit.NODE_ID, "192.0.2.1")
@@ -72,6 +75,7 @@ class Cluster(volume_world.World):
         self.door, self.key_door = SimulatedDoor(node, engine, None), KeyDoor(node, engine, None)
         self.door.engines = engines
         patch.setattr(EngineHttp, "open", lambda *call, **options: engines.open(*call, **options))
+        patch.setattr(registries, "resolve_tag", self.publisher.resolve_tag)
         patch.setattr(probes, "send_request", self.site.probe)
         patch.setattr(NameCheck, "check", lambda *_: asyncio.sleep(0, NameVerdict()))  # it would ask DNS
 

@@ -12,9 +12,9 @@ from swarm_agent.model.stack.logs import LogLine, LogNotice, NoticeKind
 from swarm_agent.model.times import SECOND, rfc3339
 from swarm_agent.system.engine import EngineGone
 
-from .project import SITE, STACK
+from .project import PUBLISHED, SITE, STACK
 
-REPOSITORIES = ("app", "curl", "mariadb", "nginx")
+REPOSITORIES = ("app", "curl", "mariadb", "nginx", "wiki")
 
 
 class Reply:
@@ -46,6 +46,7 @@ class Engines:
 
     def answer(self, host, path, query):
         path = re.sub(r"^/v1\.\d+", "", unquote(path.partition("?")[0]))
+        path = path.replace(f"/{PUBLISHED}/", f"/{PUBLISHED}@{self._world.publisher.versions[-1].digest}/")
         match path.strip("/").split("/"):
             case ["_ping" | "version" | "info"] | ["images", "create"] | ["swarm-agent", "v1", "own-survey", _]:
                 return Reply(200, {})
@@ -55,10 +56,10 @@ class Engines:
                 return Reply(200, [])
             case ["distribution", name, "json"]:
                 platforms = [{"os": "linux", "architecture": "amd64"}]
-                return Reply(200, {"Descriptor": {"digest": _compute_digest(name)}, "Platforms": platforms})
+                return Reply(200, {"Descriptor": {"digest": compute_digest(name)}, "Platforms": platforms})
             case ["images", name, "json"]:
-                digests = [f"{repository}@{_compute_digest(name)}" for repository in REPOSITORIES]
-                return Reply(200, {"Id": _compute_digest(name), "RepoDigests": digests, "Config": {}})
+                digests = [f"{repository}@{compute_digest(name)}" for repository in REPOSITORIES]
+                return Reply(200, {"Id": compute_digest(name), "RepoDigests": digests, "Config": {}})
             case ["volumes", name] if name in host.disk.data:
                 return Reply(200, {"Name": name, "Driver": "local", "Mountpoint": f"/volumes/{name}"})
             case ["containers", container, "json"]:
@@ -78,5 +79,5 @@ class Engines:
                 yield LogLine(time=rfc3339(visit.time), service=f"{STACK}_web", stream="request", text=text)
 
 
-def _compute_digest(name):
+def compute_digest(name):
     return name[name.index("sha256:") :] if "sha256:" in name else f"sha256:{hashlib.sha256(name.encode()).hexdigest()}"

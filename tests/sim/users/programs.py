@@ -10,7 +10,7 @@ from swarm_agent.model.routing.routes import HOST
 from swarm_agent.model.service.depends_on import STACK
 from tests.sim.answer_check_world import ABANDONED, now
 
-from .project import Flaw, Version
+from .project import PUBLISHED, Flaw, Version
 
 SLOW_START, WORKER_LIFE, MIGRATION_TIME, WRONG_PORT_TIME = 22, 3, 3, 10  # seconds
 LOCK_OUTLIVES_JOB = 0  # seconds for which the database goes on with the query; a story may raise it
@@ -33,7 +33,9 @@ class Process:
         container = self.task.spec.container
         self.program, *self.arguments = container.args
         self.stack = self.task.service_labels.get(STACK, "")
-        self.version = Version.from_image(container.image) if container.image.startswith("app:") else Version(0)
+        self.is_published = container.image.startswith(PUBLISHED)
+        is_application = self.is_published or container.image.startswith("app:")
+        self.version = Version.from_image(container.image) if is_application else Version(0)
 
     @property
     def age(self):
@@ -58,11 +60,15 @@ class Programs:
         self._world = world
         self.processes: dict[str, Process] = {}
         self.schemas = Counter()
+        self.started: list[Process] = []
         self._locked_until = {}  # by stack
 
     def start(self, task):
         process = self.processes[task.id] = Process(task, now())
         flaws = process.version.flaws
+        self.started.append(process)
+        if process.is_published:
+            self.schemas[process.stack] = max(self.schemas[process.stack], process.version.schema)
         match process.program:
             case "web" if Flaw.CRASH in flaws:
                 process.listens_after, process.ends_after = math.inf, 1

@@ -5,6 +5,7 @@ from dataclasses import dataclass
 
 STACK, SITE, PAGES = "shop", "shop.test", ("/", "/item", "/order")
 VOLUME = f"{STACK}_data"
+PUBLISHED = "wiki:2"  # see publisher.py
 
 
 class Flaw(enum.StrEnum):
@@ -43,12 +44,18 @@ class Version:
 
     @classmethod
     def from_image(cls, image):
+        if image.startswith(PUBLISHED):
+            image = bytes.fromhex(image.rpartition(":")[2]).decode().strip()
         number, schema, *flaws = image.partition("@")[0].rpartition(":")[2].split("-")
         return cls(int(number), int(schema), frozenset(map(Flaw, flaws)))
 
     @property
     def image(self):
         return "-".join([f"app:{self.number}", str(self.schema), *sorted(self.flaws)])
+
+    @property
+    def digest(self):
+        return "sha256:" + self.image.ljust(32).encode().hex()
 
     @property
     def is_good(self):

@@ -19,9 +19,11 @@ from .project import Project
 from .rules import Violation
 from .steps import Command, DeclareService, Deploy, Repeat, RollBackService, describe, draw_fault, list_kinds
 from .terminal import Terminal
+from .updates import draw_update_steps
 from .user import User
 
 MOST_STEPS = 7
+UPDATES_EVERY = 7  # the share of the seeds that are about other people's software
 
 
 @dataclass(frozen=True)
@@ -64,6 +66,11 @@ def draw_sequence(seed):
     rng = random.Random(seed)
     chances = {"visitors": 0.8, "migration": 0.7, "healthcheck": 0.7, "key": 0.25, "is_near": 0.05}
     project = Project(**{it.name: rng.random() < chances.get(it.name, 0.5) for it in fields(Project)})
+    if seed % UPDATES_EVERY == UPDATES_EVERY - 1:
+        project = Project(database=True, visitors=project.visitors, key=project.key)
+        fault_rate = rng.choice([0, 0.2, 0.5])
+        first, *steps = draw_update_steps(rng)
+        return Sequence(project, (first, *(_disturb(it, rng, fault_rate) for it in steps)), seed)
     of_service = [DeclareService, RollBackService]
     if rng.random() < 0.15:
         steps, kinds = [DeclareService()], [*of_service, Repeat]
@@ -72,12 +79,16 @@ def draw_sequence(seed):
         kinds = [it for it in list_kinds() if it not in of_service and (it is Deploy or rng.random() < 0.6)]
     fault_rate = rng.choice([0, 0.2, 0.5])
     for kind in rng.choices(kinds, [it.WEIGHT for it in kinds], k=rng.randint(3, MOST_STEPS)):
-        step = replace(kind.draw(rng), hurries=rng.random() < 0.2)
-        if isinstance(step, Command):
-            fault = draw_fault(rng) if rng.random() < fault_rate else None
-            step = replace(step, by_module=rng.random() < 0.3, fault=fault)
-        steps.append(step)
+        steps.append(_disturb(kind.draw(rng), rng, fault_rate))
     return Sequence(project, tuple(steps), seed)
+
+
+def _disturb(step, rng, fault_rate):
+    step = replace(step, hurries=rng.random() < 0.2)
+    if isinstance(step, Command):
+        fault = draw_fault(rng) if rng.random() < fault_rate else None
+        step = replace(step, by_module=rng.random() < 0.3, fault=fault)
+    return step
 
 
 def run_sequence(sequence):

@@ -9,7 +9,7 @@ from swarm_agent.model.objects import Node, Service
 from swarm_agent.model.service.depends_on import STACK as STACK_LABEL
 from swarm_agent.model.stack.deployments import Deployment
 
-from .project import STACK, Version
+from .project import PUBLISHED, STACK, Version
 
 LASTING = ("web", "worker", "proxy", "db")
 NEIGHBOUR = "blog"
@@ -25,7 +25,9 @@ class Code(NamedTuple):
     @classmethod
     def from_container(cls, container):
         banner = "".join(it.removeprefix("BANNER=") for it in container.env if it.startswith("BANNER="))
-        return cls(" ".join(container.args), container.image.partition("@")[0], banner)
+        image = container.image
+        image = Version.from_image(image).image if image.startswith(PUBLISHED) else image.partition("@")[0]
+        return cls(" ".join(container.args), image, banner)
 
     @property
     def program(self):

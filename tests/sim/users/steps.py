@@ -63,11 +63,11 @@ class Command(Step):
     async def execute(self, user):
         raise NotImplementedError
 
-    def choose(self, user, line, module, **options):
+    def choose(self, user, line, module, *, as_admin=False, **options):
         """Return the run of the command line, or of the module that does the same."""
         if self.by_module:
             return user.terminal.play(module, self.fault, **options)
-        return user.terminal.type(line, self.fault)
+        return user.terminal.type(line, self.fault, as_admin=as_admin)
 
 
 def draw_fault(rng):

@@ -28,6 +28,7 @@ class User:
         self.version, self.names, self.banner = Version(0), {"web": "web", "worker": "worker"}, ""
         self.repeat, self.advice, self.repeat_deploy = None, [], None
         self.service_version = Version(0)
+        self.installation = None  # see updates.py
         self._count = 0
 
     async def begin(self):

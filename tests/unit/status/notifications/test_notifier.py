@@ -10,6 +10,9 @@ from types import SimpleNamespace
 from msgspec.structs import replace
 
 from swarm_agent.manager.control import levels
+from swarm_agent.manager.images.tags import identify_tag
+from swarm_agent.model import times
+from swarm_agent.model.image.tags import ImageTag, Sighting, TagChecks
 from swarm_agent.model.levels import CURRENT
 from swarm_agent.model.notification.notifications import AlertReceiver
 from swarm_agent.model.objects import Cluster, ManagerStatus, Node, NodeDescription, NodeStatus, Secret, TaskStatus
@@ -267,3 +270,22 @@ async def test_no_message_holds_a_secret(world):
     [message] = world.got[MAIL]
     assert "true host 5 " in message.body
     assert [one for one in (*hidden, "\x1b") if one in message.body] == []
+
+
+@story
+async def test_outdated_images_are_listed_once_a_week_and_only_while_the_check_is_on(world):
+    service, task = kit.running("web", "a")
+    old, new = (Sighting(f"sha256:{digit * 64}", "2026-03-02T03:00:00Z") for digit in "12")
+    container = replace(task.spec.container_spec, image=f"web:1@{old.digest}")
+    spec = replace(service.spec, task_template=replace(task.spec, container_spec=container))
+    seen = ImageTag(id=identify_tag("web:1"), tag="web:1", sightings=[old, new], checked_at=times.now())
+    await world.put(replace(service, spec=spec), task, seen, then=4000)
+    assert world.titles() == []
+    await world.put(TagChecks(id=TagChecks.ID, is_on=True), then=4000)
+    world.elect("b")
+    await asyncio.sleep(4000)
+    assert world.titles() == world.titles(CHAT) == ["1 service has a newer image"]
+    assert world.got[MAIL][0].body.startswith("web: web:1 has moved, first seen on 2026-03-02")
+    [receiver, *_] = [it for it in world.store.view().all(AlertReceiver) if it.outdated_at]
+    await world.put(replace(receiver, outdated_at="2026-01-01T00:00:00Z"), then=4000)
+    assert len(world.titles() + world.titles(CHAT)) == 3

@@ -1,0 +1,42 @@
+"""Named sequences of updates. users/updates.py has what each step checks."""
+
+import pytest
+
+from tests.sim.users.project import Flaw, Project
+from tests.sim.users.search import check
+from tests.sim.users.steps import Repeat
+from tests.sim.users.updates import BreakRegistry, Install, Publish, ReturnWithData, SetDefaultBackups, Update
+from tests.sim.users.wire import Fault, Strike
+
+WIKI = Project(database=True, visitors=True)
+CONVERTS_AND_FAILS = Publish(flaw=Flaw.DROP_AND_CRASH)
+
+
+def test_a_tag_that_moves_each_night_is_updated_to_an_earlier_digest():
+    *_, update = check(WIKI, Install(), Publish(), Publish(is_seen=False), Update())
+    assert update.code == 0 and "~ service shop_web" in update.text and "has seen it for only" in update.text
+
+
+def test_a_key_gets_the_default_backup_before_a_new_image():
+    *_, update = check(Project(database=True, key=True), Install(), SetDefaultBackups(), Publish(), Update())
+    assert update.code == 0 and "Made backup" in update.text
+
+
+@pytest.mark.parametrize("has_files", [False, True])
+def test_the_printed_command_undoes_a_conversion_and_the_digest_is_not_tried_again(has_files):
+    steps = Install(has_files=has_files), SetDefaultBackups(), CONVERTS_AND_FAILS, Update(), ReturnWithData(), Update()
+    *_, failure, rollback, update = check(WIKI, *steps)
+    assert (failure.code, rollback.code, update.code) == (1, 0, 0)
+    assert "That discards all that shop_db has written" in rollback.text and "has failed with it" in update.text
+
+
+@pytest.mark.parametrize("number", range(1, 10))
+def test_an_interrupted_rollback_with_data_can_be_repeated(number):
+    fault = Fault(Strike.KILL, number, writes=True, late=True)
+    steps = Install(has_files=True), SetDefaultBackups(), CONVERTS_AND_FAILS, Update(), ReturnWithData(fault=fault)
+    assert check(WIKI, *steps, Repeat())[-1].code == 0
+
+
+def test_a_check_that_fails_is_not_taken_for_a_tag_that_stays():
+    *_, update = check(WIKI, Install(), BreakRegistry(), Update(by_module=True))
+    assert update.code == 1 and "limits the requests" in update.error

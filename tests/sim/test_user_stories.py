@@ -473,3 +473,9 @@ def test_an_old_version_that_an_interrupted_release_has_broken_by_its_migration_
     killed = Deploy(fault=Fault(Strike.KILL, 10, writes=True, late=True), flaw=Flaw.DROP_AND_PAGE)
     *_, retry = check(project, Deploy(), killed, Redeploy())
     assert retry.code == 1
+
+
+def test_the_errors_of_a_failed_first_release_excuse_no_later_one():
+    first_attempts = Deploy(flaw=Flaw.CRASH), Deploy(flaw=Flaw.WORKER), Deploy(only="worker")
+    *_, last = check(Project(proxy=True, worker=True, visitors=True), *first_attempts, Deploy(flaw=Flaw.PAGE))
+    assert "GET /order answered 500" in last.error

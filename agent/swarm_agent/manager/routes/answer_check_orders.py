@@ -62,7 +62,9 @@ def compute_orders(view: Reader, node: Node) -> AnswerCheckOrders | None:
 
 def _is_disturbed(view: Reader, stack: str) -> bool:
     """Return whether a stack's errors may be those of a release, or of a job that one has left behind."""
-    if history.list_unsettled(view, stack) or any(it.aftermath for it in history.list_releases(view, stack)[-1:]):
+    releases = history.list_releases(view, stack)
+    has_never_worked = all(it.result in history.UNFINISHED for it in releases)
+    if has_never_worked or history.list_unsettled(view, stack) or any(it.aftermath for it in releases[-1:]):
         return True
     return any(history.find_starter(view, service) for service in history.services_of(view, stack))
 

@@ -113,6 +113,7 @@ class StackRules:
         self._pages = frozenset()  # that worked there
         self._has_failed = False  # since the last success
         self._has_warned = False  # the last success asked the user to check the site
+        self._was_starting = False  # its backend was slow, and had no health check
         self._was_calm = False  # the status had no problems before the last command
         self._has_returned = False  # the last command was a failed release that has gone back from there
         self._unfinished_target = 0  # the deployment that a rollback has not finished restoring
@@ -141,6 +142,9 @@ class StackRules:
                     require("/" in after.pages, 1, "exit code 0 for a good release, but its site is down")
             # Without a health check, the first replica of a slow backend answers for all.
             has_warned = is_starting and "down while a service started" in result.text
+            # The last release's slow start has failed requests after its end, which can leave a doubt about this one.
+            has_warned = has_warned or (self._was_starting and "check that the site works" in result.text)
+            self._was_starting = is_starting
             if not is_excepted and not has_warned:  # nobody need have seen what the other services have broken
                 self._judge_pages(act)
         # The stuck migration of an interrupted release may start only now.

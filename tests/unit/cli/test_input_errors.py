@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from swarm_cli.cluster import fetched_files, offsite
+from swarm_cli.cluster import fetched_files, offsite, password_files
 from swarm_cli.hosts import host_keys, joining, recovering
 from swarm_cli.hosts.server import Server
 from swarm_client.api.errors import ClientError
@@ -17,7 +17,10 @@ SERVER = Server("one", "one", ssh_options=("-F/dev/null", "-oUserKnownHostsFile=
     ("step", "message"),
     [
         (lambda: recovering._read_key(Path("no/file")), "^cannot read no/file: No such file or directory$"),
-        (lambda: offsite._write_password(Path("no/file")), "^cannot write no/file: .*; .*--password-file$"),
+        (
+            lambda: password_files.write_password(Path("no/file"), "new"),
+            "^cannot write no/file: .*; .*--password-file$",
+        ),
         (lambda: fetched_files.write_entry("no/file", "", iter(()), as_archive=False), "^cannot write no/file: "),
         (lambda: host_keys.trust(SERVER, host_keys.NewKey("one key", "", "")), "^cannot write no/file: "),
         (lambda: joining.check_router_address("typo", False, None), "^--router-address: .*typo"),
@@ -33,7 +36,7 @@ def test_the_error_names_its_cause(tmp_path, monkeypatch, step, message):
 
 def test_a_new_password_is_private_and_never_overwritten(tmp_path):
     path = tmp_path / "password"
-    offsite._write_password(path)
+    password_files.write_password(path, password_files.make_password())
     with pytest.raises(ClientError, match="File exists"):
-        offsite._write_password(path)
+        password_files.write_password(path, password_files.make_password())
     assert len(path.read_text().strip()) == 64 and path.stat().st_mode & 0o777 == 0o600

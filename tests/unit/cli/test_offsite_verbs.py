@@ -8,7 +8,7 @@ from unittest.mock import Mock
 import pytest
 
 from swarm_cli import cluster_verbs
-from swarm_cli.cluster import offsite
+from swarm_cli.cluster import offsite, password_files
 from swarm_cli.cluster.console import console_for
 from swarm_client.api.client import Client
 from swarm_client.api.errors import ClientError
@@ -63,7 +63,9 @@ def test_set_sends_the_files_and_says_what_the_keys_can_do(tmp_path, capsys, ans
     assert verdict in said and "cluster state" in said and "up to date" in said
 
 
-@pytest.mark.parametrize("content", [b" \n", b"\xff", b"x" * (offsite.MAX_SECRET + 1)], ids=["empty", "binary", "long"])
+@pytest.mark.parametrize(
+    "content", [b" \n", b"\xff", b"x" * (password_files.MAX_SECRET + 1)], ids=["empty", "binary", "long"]
+)
 def test_a_wrong_keys_file_is_refused_before_any_request(tmp_path, content):
     (tmp_path / "keys").write_bytes(content)
     with pytest.raises(ClientError, match="text"):

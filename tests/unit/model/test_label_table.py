@@ -19,7 +19,11 @@ FOR_USERS = [row for row in TABLE.rows if not row.is_internal]
 @pytest.mark.parametrize(
     ("place", "prefix", "parsed"),
     [
-        (Place.SERVICE, "swarm.backup.", [*backup_labels.FIELDS, *backup_labels.PROOF_FIELDS, backup_labels.BEFORE]),
+        (
+            Place.SERVICE,
+            "swarm.backup.",
+            [*backup_labels.FIELDS, *backup_labels.PROOF_FIELDS, backup_labels.BEFORE, backup_labels.DEFAULT],
+        ),
         (Place.SERVICE, "swarm.http.", routes.SERVICE_LABELS),
         (Place.NODE, "swarm.http.", routes.NODE_LABELS),
         (Place.CLUSTER, "swarm.http.", router_settings.CLUSTER_LABELS),

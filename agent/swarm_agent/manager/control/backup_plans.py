@@ -198,7 +198,9 @@ def _needs(plan: BackupPlan, secret: Secret) -> bool:
 def check_service(view: Reader, spec: ServiceSpec, stored: ServiceSpec | None = None) -> None:
     """Raise InvalidArgument unless the service's backup labels can work. Older releases stored labels unchecked, so an
     update of a service without managed volumes may leave them as they are."""
-    if stored is not None and not volume_labels.is_managed(stored.labels) and _ours(spec) == _ours(stored):
+    if not (labels := _ours(spec)):
+        return
+    if stored is not None and not volume_labels.is_managed(stored.labels) and labels == _ours(stored):
         return
     with refusing():
         if backup_labels.adjusts_default(spec.labels):

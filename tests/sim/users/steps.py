@@ -122,6 +122,8 @@ class Deploy(Command):
         A backend that a failed return or a deployment without the proxy creates again has an address that nobody knows.
         """
         declared = (sight := look(user.cluster)).declared
+        if "front" in declared and find_web(declared) is None and not user.version.is_good:
+            return True  # the return gives the site a proxy that has never had its backend
         may_be_lost = "front" not in wanted or (Flaw.OLD_NAME in user.version.flaws and not user.project.healthcheck)
         if may_be_lost and user.project.proxy and "/" not in sight.pages:
             return True

@@ -5,7 +5,7 @@ import pytest
 from tests.sim.users.project import Flaw, Project
 from tests.sim.users.search import check
 from tests.sim.users.steps import Repeat
-from tests.sim.users.updates import BreakRegistry, Install, Publish, ReturnWithData, SetDefaultBackups, Update
+from tests.sim.users.updates import BreakRegistry, Install, Publish, ReturnWithData, SetDefaultBackups, TakeDown, Update
 from tests.sim.users.wire import Fault, Strike
 
 WIKI = Project(database=True, visitors=True)
@@ -40,3 +40,21 @@ def test_an_interrupted_rollback_with_data_can_be_repeated(number):
 def test_a_check_that_fails_is_not_taken_for_a_tag_that_stays():
     *_, update = check(WIKI, Install(), BreakRegistry(), Update(by_module=True))
     assert update.code == 1 and "limits the requests" in update.error
+
+
+@pytest.mark.parametrize("has_site", [False, True])
+def test_the_error_has_the_way_back_if_the_old_image_refuses_the_data(has_site):
+    steps = (
+        Install(has_files=True, has_site=has_site),
+        SetDefaultBackups(),
+        Publish(),
+        Update(),
+        CONVERTS_AND_FAILS,
+        Update(),
+    )
+    assert "`swarm rollback 2 --with-data`" in check(WIKI, *steps)[-1].error
+
+
+def test_a_project_that_was_down_returns_on_its_last_digest():
+    *_, update = check(WIKI, Install(), SetDefaultBackups(), TakeDown(), Publish(is_seen=False), Update())
+    assert update.code == 0

@@ -72,7 +72,8 @@ def _turn_on(tx: Tx, request: DefaultBackupsRequest) -> DefaultBackupsReport:
     levels.require(tx, V0_10, "a default for backups")
     before = _read_setting(tx)
     setting = replace(before, is_on=True, keep=request.keep or before.keep, zone=request.zone or before.zone)
-    if len(setting.zone.split()) != 1:
+    timed = default_plans.complete_labels(replace(before, password_secret="-", zone=setting.zone), {}, "")
+    if len(setting.zone.split()) != 1 or backup_labels.plan_of(timed) is None:
         raise BadRequest(f"{setting.zone[:80]!r} is not a time zone; write e.g. Europe/Berlin")
     setting = replace(setting, password_secret=_store_password(tx, before, request.password.strip().encode()))
     with refusing(kind=BadRequest):

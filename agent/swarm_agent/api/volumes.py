@@ -8,6 +8,7 @@ from msgspec.structs import replace
 
 from swarm_agent.manager.backups import cluster_state, former_data, offsite_health, places
 from swarm_agent.manager.backups.health import assess_backups
+from swarm_agent.manager.control import default_plans
 from swarm_agent.manager.control.backup_plans import Coverage
 from swarm_agent.manager.control.lookup import find_node
 from swarm_agent.manager.proofs import schedule
@@ -50,10 +51,12 @@ def _with_backup(view: View, info: VolumeInfo, uses: dict[str, Coverage] | None 
     now = time.time_ns()
     found, state = assess_backups(view, info.id, now), view.get(BackupState, info.id) or BackupState()
     uses = cluster_state.list_coverages(view) if uses is None else uses
-    use = uses.get(info.name)
+    plan = uses[info.name].plan if info.name in uses else None
+    if plan is None and not info.services and (default := default_plans.find_setting(view)):  # as after `down`
+        plan = state.plan if state.plan.password_secret == default.password_secret else None
     info = replace(
         info,
-        backup_method="" if use is None else "dump" if use.plan.command else "files",
+        backup_method="" if plan is None else "dump" if plan.command else "files",
         last_backup=found.last_time,
         backup_problem=found.problem,
         backup_warning=found.warning,

@@ -321,6 +321,8 @@ def finish(
     last_whole = next((it for it in reversed(earlier) if not it.aftermath), None) if aftermath else None
     for one in (*repeated, *(it for it in earlier[: 1 - KEPT] if it is not last_whole)):
         _drop_contents(tx, one)
+    if repeated and levels.current(tx) >= V0_10:
+        ended = replace(ended, repeats=[*repeated[0].repeats, repeated[0].number][-LISTED:])
     images = sorted({image for spec in specs.values() for image in images_of(spec.task_template)})
     return tx.update(replace(ended, kept=True, images=images))
 

@@ -66,7 +66,10 @@ def on(
     is_new = is_first and password_file is not None and str(password_file) != "-" and not password_file.exists()
     password = make_password() if is_new else read_text(str(password_file)) if password_file else ""
     plan = default_backups.turn_on(client, password, keep or "", timezone or "", dry_run=True)
-    _show_volumes(client, console, plan)
+    _show_volumes(console, plan)
+    lines, warnings = default_backups.describe_space(client, plan)
+    for line in (*lines, *(f"Warning: {text}" for text in warnings)) if plan["Changed"] else ():
+        console.print(line)
     if dry_run or not plan["Changed"]:
         console.print("Nothing was changed." if dry_run else "Default backups are on already, with these settings.")
         return
@@ -87,7 +90,7 @@ def status(client: Client, console: Console, as_json: bool) -> None:
         console.print_json(data=report)
     elif report["IsOn"]:
         console.print(f"Default backups are on. They keep {report['Keep']}.")
-        _show_volumes(client, console, report)
+        _show_volumes(console, report)
     else:
         console.print("Default backups are off. `swarm backup on --dry-run` shows what they would cover.")
 
@@ -102,11 +105,8 @@ def off(client: Client, console: Console, yes: bool) -> None:
     console.print("Default backups are off.")
 
 
-def _show_volumes(client: Client, console: Console, report: DefaultBackupsReport) -> None:
+def _show_volumes(console: Console, report: DefaultBackupsReport) -> None:
     table = TextTable("VOLUME", "HOST", "SIZE", "SCHEDULE", "NOTE")
     for it in report["Volumes"]:
         table.add_row(it["Name"], it["Hostname"], format_size(it["Size"]), it["Schedule"] or "none", it["Note"])
     console.print(table if report["Volumes"] else "No managed volume lacks backups now.")
-    lines, warnings = default_backups.describe_space(client, report)
-    for line in (*lines, *(f"Warning: {text}" for text in warnings)):
-        console.print(line)

@@ -20,7 +20,7 @@ from swarm_client.deploy.checking import ask_cluster
 from swarm_client.deploy.checks import comebacks, databases, hosts_in_use, uploads
 from swarm_client.deploy.checks.variables import OLD_VALUE
 from swarm_client.deploy.data import folder_reading, new_volumes
-from swarm_client.deploy.data.backup_plans import advise_data_restore
+from swarm_client.deploy.data.backup_plans import advise_data_restore, advise_rollback_with_data
 from swarm_client.deploy.deployed import read_deployed
 from swarm_client.deploy.desired import prefix_service
 from swarm_client.deploy.image.images import find_built_services, is_available
@@ -85,7 +85,7 @@ def _roll_back(session: Session, options: argparse.Namespace, output: Output, re
     stack.require_level("rollback")
     changing = Changing(session, stack, lock=not options.dry_run)
     entry = choose_deployment(changing.state, options.number, with_data=options.with_data)
-    data = DataReturn(session, stack, changing, entry) if options.with_data else None
+    data = DataReturn(session, stack, changing, entry, options.number or entry.number) if options.with_data else None
     outcome = report.outcome = changing.outcome
     report.commit, report.restores = entry.commit, entry.number
     kept = as_deployed(stack.client, changing.state, entry)
@@ -143,8 +143,13 @@ def _roll_back(session: Session, options: argparse.Namespace, output: Output, re
         if move.error is not None or move.site_is_doubtful:
             # A number says that the user wants this version, perhaps before a restore of its data.
             may_undo = options.number is None and not jobs and data is None
-            recorder.failed_images = []
+            if may_undo:
+                recorder.failed_images = []
             lines = _end_failure(retreat, move, state, kept, staying if may_undo else None, recorder, is_repair)
+            if data is not None:
+                lines.append("The volumes have their backups' data. Later writes are only in the set-aside copies.")
+            elif move.is_refuted or move.error is not None:
+                jobs = [*jobs, *advise_rollback_with_data(state.history, entry.number)]
             raise ClientError("\n".join([*lines, *jobs, *(data_advice if move.is_refuted else ())]))
         retreat.finish(move)
     output.warn([*jobs, *([] if move.site_works else move.lines)])

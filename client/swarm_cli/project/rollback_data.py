@@ -22,15 +22,17 @@ from .stack import Stack
 class DataReturn:
     """The methods raise ClientError."""
 
-    def __init__(self, session: Session, stack: Stack, changing: Changing, entry: Entry) -> None:
+    def __init__(self, session: Session, stack: Stack, changing: Changing, entry: Entry, number: int) -> None:
+        """`entry` has the services of deployment `number`."""
         caller.require_administrator(stack.client, "`swarm rollback --with-data`")
         self._output: Output = session.output
         self._changing, self._scaling = changing, Scaling(session, stack, changing)
         self._jobs, self._command = (
             Jobs(stack.client, tell=self._output.line),
-            f"swarm rollback {entry.number} --with-data",
+            f"swarm rollback {number} --with-data",
         )
-        self.restores = returning_data.plan_restores(self._jobs, changing.state, entry)
+        self.restores = returning_data.plan_restores(self._jobs, changing.state, entry, number)
+        self._warnings = list(returning_data.warn_of_other_versions(changing.state, entry, number))
         self._stops = Plan()
 
     @property
@@ -46,7 +48,7 @@ class DataReturn:
         plan.findings += self._stops.errors
         if self.restores:
             plan.notes.remove(NO_DATA_CHANGES)
-            plan.notes += returning_data.describe_restores(state, self.restores)
+            plan.notes += [*returning_data.describe_restores(state, self.restores), *self._warnings]
             plan.notes += [f"These services stop until the data is back: {', '.join(stopping)}."] if stopping else []
 
     def run(self) -> None:

@@ -69,8 +69,10 @@ class Programs:
         self.started.append(process)
         if process.is_published:
             self.schemas[process.stack] = max(self.schemas[process.stack], process.version.schema)
+        # Every other version of the published application refuses data that a later one has converted.
+        is_too_old = process.is_published and process.version.schema < self.schemas[process.stack]
         match process.program:
-            case "web" if Flaw.CRASH in flaws:
+            case "web" if Flaw.CRASH in flaws or (is_too_old and process.version.number % 2):
                 process.listens_after, process.ends_after = math.inf, 1
             case "web" if Flaw.PORT in flaws and HOST in task.service_labels:  # its host ends it
                 process.listens_after, process.ends_after = math.inf, WRONG_PORT_TIME

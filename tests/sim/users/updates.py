@@ -27,6 +27,7 @@ class Installation:
     good: dict[int, object] = field(default_factory=dict)  # the version of each successful deployment
     failed: set = field(default_factory=set)
     interrupted: set = field(default_factory=set)  # bad ones, whose failure a fault may have hidden
+    last: object = None  # the version before `down`
     way_back: str = ""
 
 
@@ -40,7 +41,10 @@ def _has_default_backups(cluster):
 
 def _note_success(user, act):
     if act.new_entry is not None and act.new_entry.result == "succeeded":
-        user.installation.good[act.new_entry.number], user.installation.way_back = _find_version(act.after), ""
+        installation, version = user.installation, _find_version(act.after)
+        if version not in list(installation.good.values())[-1:]:  # a deployment without changes spoils no advice
+            installation.way_back = ""
+        installation.good[act.new_entry.number] = version
 
 
 @step
@@ -48,10 +52,12 @@ class Install(Step):
     """Deploy the application with its database. With `has_files`, it has a volume too. No service has backup labels."""
 
     has_files: bool = False
+    has_site: bool = True
 
     async def run(self, user):
         db = {"image": "mariadb:11", "command": "db", "volumes": ["data:/var/lib/mysql"]}
-        web = {"image": PUBLISHED, "command": "web", "expose": [80], "labels": {"swarm.http.host": "shop.test"}}
+        web = {"image": PUBLISHED, "command": "web", "expose": [80]}
+        web |= {"labels": {"swarm.http.host": "shop.test"}} if self.has_site else {}
         web |= {"depends_on": ["db"], "volumes": ["files:/files"] * self.has_files, "restart": "always"}
         services = {name: it | {"healthcheck": {"test": "check"}} for name, it in (("db", db), ("web", web))}
         volumes = dict.fromkeys(["data", *["files"] * self.has_files])
@@ -124,8 +130,9 @@ class Update(Command):
         options = {"name": STACK, "mode": "compose", "file": "compose.yaml", "wait_timeout": TIMEOUT}
         line = f"deploy --timeout {TIMEOUT} --pull --min-age {MIN_AGE}s"
         act = await user.act(self.choose(user, line, "swarm_stack", pull=True, min_age=f"{MIN_AGE}s", **options))
-        former, result = _find_version(act.before), act.result
+        former, result = _find_version(act.before) or installation.last, act.result
         known = {former, *installation.good.values()}
+        has_services = "web" in act.before.declared
         tried = {it.version for it in cluster.programs.started[started:] if it.program == "web"} - known
         require(not tried & installation.failed, 6, "a version that has failed is tried again", tried)
         require(all(now() - publisher.seen.get(it, now()) >= MIN_AGE for it in tried), 1, "a digest is too young")
@@ -134,9 +141,9 @@ class Update(Command):
             require(not unsaved, 8, "a new image has started without a backup", unsaved)
         old_enough = [it for it in publisher.versions if began - publisher.seen.get(it, began) >= MIN_AGE]
         refused = installation.failed | installation.interrupted
-        due = [it for it in old_enough if it not in refused and it.number > former.number][-1:]
+        due = [it for it in old_enough if has_services and it not in refused and it.number > former.number][-1:]
         if result.code == 0:
-            require(not publisher.is_down, 1, "exit code 0, but the tag was not checked")
+            require(not (publisher.is_down and has_services), 1, "exit code 0, but the tag was not checked")
             version = _find_version(act.after)
             require(act.after.runs(act.after.declared), 1, "exit code 0, but the services do not run")
             require(version.is_good or version == former, 1, "exit code 0 for a bad version")
@@ -167,6 +174,14 @@ class Update(Command):
 
 
 @step
+class TakeDown(Step):
+    async def run(self, user):
+        if user.installation is not None:
+            user.installation.last = _find_version(look(user.cluster)) or user.installation.last
+            await user.act(user.terminal.type(f"down --yes --timeout {TIMEOUT}"))
+
+
+@step
 class ReturnWithData(Command):
     """Type the command that the last failed update has printed."""
 
@@ -181,11 +196,12 @@ class ReturnWithData(Command):
             has_returned = _find_version(act.after) == good and act.after.runs(act.after.declared)
             require(has_returned, 2, "a rollback with data has not restored its version", act.after.running)
             require("/" in act.after.pages, 1, "exit code 0, but the data does not fit the image")
-            installation.failed |= {_find_version(act.before)} - {good}
+            installation.failed |= {_find_version(act.before)} - {good, None}
+            installation.way_back = ""
         _note_success(user, act)
 
 
-WEIGHTS = {Publish: 6, Update: 6, ReturnWithData: 4, Repeat: 2, SetDefaultBackups: 1, BreakRegistry: 0.3}
+WEIGHTS = {Publish: 6, Update: 6, ReturnWithData: 4, Repeat: 2, SetDefaultBackups: 1, BreakRegistry: 0.3, TakeDown: 0.7}
 
 
 def draw_update_steps(rng):

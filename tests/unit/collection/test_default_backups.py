@@ -1,6 +1,7 @@
 """`swarm backup` and swarm_default_backups against the agent's API. tests/lab/test_updates.py makes real backups."""
 
 import json
+from types import SimpleNamespace
 
 import pytest
 from msgspec.structs import replace
@@ -10,6 +11,8 @@ from swarm_agent.model.backup.backups import BackupPlan, BackupState, Snapshot
 from swarm_agent.model.backup.default_backups import DefaultBackups
 from swarm_agent.model.objects import Node, Secret, Service
 from swarm_agent.model.service.depends_on import STACK
+from swarm_client.operations.returning_data import warn_of_other_versions
+from swarm_client.resources.origins import Entry
 from swarm_client.rules.keep_rules import describe_keep
 from tests.unit.api.keyed_kit import API, open_keyed, service
 from tests.unit.api.kit import NODE_ID
@@ -168,3 +171,36 @@ async def test_the_module_switches_the_daily_check(upgraded, module):
 async def test_a_bad_minimum_age_is_refused(shop, words, error):  # noqa: F811
     shop.write(1)
     assert error in await shop(f"deploy {words}", code=1)
+
+
+async def test_a_deployment_without_changes_spoils_no_printed_number(shop):  # noqa: F811
+    for version in (1, 1, 1, 2):
+        await shop.deploy(version)
+    await shop("rollback 1 --yes")
+    assert shop.key() == "key 1"
+
+
+@pytest.mark.parametrize("name", ["web", "renamed"])
+@pytest.mark.parametrize("is_down", [False, True])
+async def test_another_image_gets_existing_data_only_after_a_backup(shop, module, name, is_down):  # noqa: F811
+    await module("swarm_default_backups", password=PASSWORD)
+    await shop.deploy(1, volumes=["a:/data"])
+    volume = kit.volume("shop_a", shop.door.store.view().get(Node, NODE_ID), labels={STACK: "shop"})
+    await shop.door.store.update(lambda tx: tx.create(volume))
+    await shop.door.store.update(
+        lambda tx: tx.create(BackupState(id=volume.id, plan=read_plans(shop.door)["a"], covered_to=tx.now))
+    )
+    if is_down:
+        await shop("down --yes")
+    services = {name: {"image": "web:2", "volumes": ["a:/data"]}}
+    (shop.folder / "compose.yaml").write_text(json.dumps({"services": services, "volumes": {"a": None}}))
+    assert f"+ backup of shop_a (before {name})" in await shop("deploy --prune --dry-run")
+    assert "backup of" not in await shop("deploy --prune --dry-run --no-backup")
+
+
+def test_a_backup_after_another_version_is_named():
+    backup = {"Volume": "data", "Snapshot": {"ID": "b", "Dump": False}}
+    good = Entry(number=1, kept=True, images=("app@1",))
+    for images, count in ((good.images, 0), (("app@2",), 1)):
+        history = [good, Entry(number=2, kept=True, images=images), Entry(number=3, backups=(backup,))]
+        assert len(list(warn_of_other_versions(SimpleNamespace(history=history), good, 1))) == count

@@ -7,7 +7,7 @@ import hashlib
 from msgspec.structs import replace
 
 from swarm_agent.access import previews
-from swarm_agent.images.references import digest_in, image_reference, repository
+from swarm_agent.images.references import digest_in, image_reference, registry_host, repository
 from swarm_agent.model.image.image_copies import LOCAL
 from swarm_agent.model.image.images import BUILDS
 from swarm_agent.model.image.tags import ImageTag, ServiceTag, TagChecks, TagReport, TagState
@@ -36,7 +36,9 @@ def group_services(view: Reader, stacks: frozenset[str] | None = None) -> dict[s
     for service in sorted(view.all(Service), key=lambda it: it.spec.name):
         image = image_reference(service.spec.task_template.container.image)
         tag, record = image.partition("@")[0], record_of(view, image)
-        is_built = tag.startswith((BUILDS, "sha256:")) or (record is not None and record.origin == LOCAL)
+        # An image that was built on a host and then pushed looks local too, but its name has a registry.
+        is_local = record is not None and record.origin == LOCAL and registry_host(tag) == "docker.io"
+        is_built = is_local or tag.startswith((BUILDS, "sha256:"))
         is_wanted = stacks is None or stack_in(service.spec.labels) in stacks
         if (
             is_wanted

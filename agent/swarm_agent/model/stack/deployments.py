@@ -106,6 +106,7 @@ class Deployment(Stored, frozen=True):
     evidence: dict[str, str] = {}  # by service, or for the site: what its check of answers has seen; from level 6 on
     allowed: dict[str, str] = {}  # the fact of each waived finding, by KIND:SUBJECT; from level 7 on
     failed_images: list[str] = []  # that it has tried in vain, or as a rollback has withdrawn; from level 8 on
+    repeats: list[int] = []  # the deployments with the same services whose place it has taken; from level 8 on
     baseline: Baseline | None = None  # after the end, only if the next entry is to take it; from level 7 on
     site: SiteCheck | None = None  # while it runs; from level 7 on
 

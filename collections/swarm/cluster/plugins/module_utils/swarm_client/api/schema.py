@@ -315,6 +315,7 @@ class Deployment(TypedDict, total=False):
     Evidence: dict[str, str]
     Allowed: dict[str, str]
     FailedImages: list[str]
+    Repeats: list[int]
     Baseline: Baseline
     Site: SiteCheck
 

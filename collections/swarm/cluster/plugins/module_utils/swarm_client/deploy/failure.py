@@ -88,8 +88,13 @@ def _return_release(
     if move.error is not None:
         names = ", ".join(failed.list_with_own_version(move.rollout.services))
         undone = [f"on the failed release's version: {names}"] if names else []
-        way_back = back.data_command if move.is_refuted else []
-        return [error.cause, f"the rollback of the release has failed too: {move.cause}", *undone, REPAIR, *way_back]
+        return [
+            error.cause,
+            f"the rollback of the release has failed too: {move.cause}",
+            *undone,
+            REPAIR,
+            *back.data_command,
+        ]
     retreat.finish(move)
     # A migration that still runs may break the site after its check.
     is_seen = move.site is not None and move.site.state == READY and not was_migrating

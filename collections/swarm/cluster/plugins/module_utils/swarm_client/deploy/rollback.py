@@ -62,9 +62,9 @@ def choose_deployment(state: State, number: int | None, *, with_data: bool = Fal
     entries, kept = {it.number: it for it in state.history}, [it for it in state.history if it.kept]
     choices = f"the cluster keeps {', '.join(str(it.number) for it in kept) or 'none'}; see `swarm history`"
     if number is not None:
-        if not entries.get(number, Entry()).kept:
+        if not (same := [it for it in kept if number in (it.number, *it.repeats)]):
             raise ClientError(f"deployment {number} of {state.stack} cannot be restored: {choices}")
-        return entries[number]
+        return same[0]
 
     if kept and state.services and not with_data and (forward := find_refutation(state)):
         raise ClientError(

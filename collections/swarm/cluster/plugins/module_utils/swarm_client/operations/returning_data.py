@@ -33,18 +33,19 @@ class DataRestore:
         return [self.name, *(partner.volumes[0] for partner in self.plan.partners)]
 
 
-def plan_restores(jobs: Jobs, state: State, entry: Entry) -> list[DataRestore]:
+def plan_restores(jobs: Jobs, state: State, entry: Entry, number: int) -> list[DataRestore]:
     """Return no restore if the last command has done just this. Raises ClientError if the data cannot return."""
-    backups = [backup for _entry, backup in find_first_backups(state.history, entry.number).values()]
+    backups = [backup for _entry, backup in find_first_backups(state.history, number).values()]
     if not backups:
-        cause = f"no deployment after {entry.number} has made a backup, so nothing was changed"
+        cause = f"no deployment after {number} has made a backup, so nothing was changed"
         raise ClientError(cause, remedy="roll back without --with-data, or see `swarm volume backups`")
     if any(backup["Snapshot"]["Dump"] for backup in backups):
-        advice = advise_data_restore(state.history, entry.number, state.volumes, {}, state.level)
+        advice = advise_data_restore(state.history, number, state.volumes, {}, state.level)
         raise ClientError("\n".join(["the cluster cannot load a dump, so nothing was changed", *advice]))
     last, names = state.history[-1], {backup["Volume"] for backup in backups}
     own = [volume for volume in state.volumes if volume["Name"] in names]
-    if last.kept and last.restores == entry.number and all(has_restored_data(state.history, [it]) for it in own):
+    is_repeated = last.kept and last.restores and entry.number in (last.number, last.restores)
+    if is_repeated and all(has_restored_data(state.history, [it]) for it in own):
         return []
     restores: list[DataRestore] = []
     for backup in backups:
@@ -54,6 +55,17 @@ def plan_restores(jobs: Jobs, state: State, entry: Entry) -> list[DataRestore]:
             plan = volume_restore.plan_restore(jobs, backup["Volume"], request)
             restores.append(DataRestore(backup["Volume"], request | {"ReplaceGeneration": plan.generation}, plan))
     return restores
+
+
+def warn_of_other_versions(state: State, entry: Entry, number: int) -> Iterator[str]:
+    """Yield a line for each backup whose data another version than that of deployment `number` may have written."""
+    for name, (maker, _backup) in find_first_backups(state.history, number).items():
+        between = [it for it in state.history if number < it.number < maker.number and it.number not in entry.repeats]
+        if others := [
+            str(it.number) for it in between if it.failed_images or (it.images and it.images != entry.images)
+        ]:
+            fact = f"deployment {', '.join(others)} has brought other images without a backup of {name}"
+            yield f"Warning: {fact}. So this backup has what they have written, and may not fit deployment {number}."
 
 
 def describe_restores(state: State, restores: list[DataRestore]) -> Iterator[str]:

@@ -86,6 +86,7 @@ class Entry(Revision):
     aftermath: str = ""  # history.FORWARD, DOWN or MIXED
     images: tuple[str, ...] = ()
     backups: tuple[DeploymentBackup, ...] = ()
+    repeats: tuple[int, ...] = ()  # the deployments with the same services whose place it has taken
     failed_images: tuple[str, ...] = ()  # that it has tried in vain, or as a rollback has withdrawn
     evidence: dict[str, str] = field(default_factory=dict)  # by service: what its answer check has seen
     allowed: dict[str, str] = field(default_factory=dict)  # the fact of each waived finding
@@ -114,6 +115,7 @@ def parse_entry(found: Deployment) -> Entry:
         aftermath=found.get("Aftermath", ""),
         images=tuple(found.get("Images", ())),
         backups=tuple(found.get("Backups", ())),
+        repeats=tuple(found.get("Repeats", ())),
         failed_images=tuple(found.get("FailedImages", ())),
         evidence=found.get("Evidence", {}),
         allowed=found.get("Allowed", {}),

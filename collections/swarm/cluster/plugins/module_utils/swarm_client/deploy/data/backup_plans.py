@@ -77,18 +77,21 @@ def plan_image_backups(
     because a pipeline may bring a new image many times a day."""
     before: dict[str, list[str]] = {}  # by the service that has the volumes
     steps = (desired.whole or desired).steps
+    last_specs = [it["Spec"] for it in (*state.departed.values(), *state.services.values())]
     for short, change in declared.items() if options.backs_up_images else ():
-        former = state.find_last_spec(short)
-        if former and not steps[short]["build"] and image_of(former) != image_of(change.spec):
+        last, own = state.find_last_spec(short), set(_list_written(change.spec))
+        former = [last] if last else [it for it in last_specs if not own.isdisjoint(_list_written(it))]  # it is renamed
+        if former and not steps[short]["build"] and image_of(change.spec) not in map(image_of, former):
             updates_tags = options.resolve_image == "always" or options.min_age is not None
             needed = (
                 collect_reachable([short], lambda it: steps[it]["after"] if it in steps else ()) if updates_tags else []
             )
             for owner in sorted({short, *needed}):
                 before.setdefault(owner, []).append(short)
-    backups, methods = [], {volume["Name"]: volume.get("BackupMethod") for volume in state.volumes}
+    backups, methods = [], _find_backup_methods(state)
     for owner, due in before.items():
-        written = {name for name in _list_written(state.find_spec(owner)) if methods.get(name)}
+        spec = state.find_last_spec(owner) or (declared[owner].spec if owner in declared else None)
+        written = {name for name in _list_written(spec) if methods.get(name)}
         written -= {name for it in planned if set(due) <= set(it.before) for name in it.volumes}
         service = state.find_service(owner)
         is_running = service is not None and any(it["ServiceID"] == service["ID"] for it in state.running_tasks)
@@ -99,6 +102,15 @@ def plan_image_backups(
         if names := tuple(sorted(written - set(dumps))):
             backups.append(BackUp(owner, names, tuple(due), "", is_labelled=False))
     return backups
+
+
+def _find_backup_methods(state: State) -> dict[str, str]:
+    """Return "files" or "dump" for each volume with backups. The cluster remembers the labels of a removed service."""
+    methods = {volume["Name"]: method for volume in state.volumes if (method := volume.get("BackupMethod"))}
+    for spec in (it["Spec"] for it in state.departed.values() if REPOSITORY in labels_of(it["Spec"])):
+        names = state.managed_names.intersection(list_covered(spec)) if state.level >= levels.DEFAULT_BACKUPS else ()
+        methods = dict.fromkeys(names, "dump" if COMMAND in labels_of(spec) else "files") | methods
+    return methods
 
 
 def _list_written(spec: ServiceSpec | None) -> Iterator[str]:

@@ -22,11 +22,17 @@ def choose_updates(desired: Desired, state: State, report: TagReport, min_age: i
     """Return the choice for each service that keeps its tag, by its name in the file. `min_age` is in seconds."""
     rows, updates = {row["Service"]: row for row in report["Services"]}, {}
     for short, given in desired.services.items():
-        row, present = rows.get(desired.to_full_name(short)), image_of(state.find_spec(short))
-        is_own_choice = (
-            desired.steps[short]["build"] or desired.steps[short].get("never_pulls") or "@" in given["image"]
-        )
-        if row is None or not row["Digest"] or is_own_choice or image_name(present) != image_name(given["image"]):
+        row, last = rows.get(desired.to_full_name(short)), image_of(state.find_last_spec(short))
+        step = desired.steps[short]
+        if step["build"] or step.get("never_pulls") or "@" in given["image"]:
+            continue
+        if "@" not in last or image_name(last) != image_name(given["image"]):
+            continue
+        if row is None:
+            reason = "the cluster does not check that tag" if state.find_service(short) else "it was removed meanwhile"
+            updates[short] = Update(
+                last.partition("@")[2], [f"{short} keeps its last digest of {given['image']}: {reason}."]
+            )
             continue
         digest, notes = row["Digest"], []
         for sighting in reversed(row["Newer"]):
@@ -54,6 +60,8 @@ def review_updates(desired: Desired, state: State, plan: Plan) -> Iterator[Findi
         update, present = state.updates.get(short), image_of(state.find_spec(short))
         if update is not None:
             plan.notes += update.notes
+        elif "@" in given["image"]:
+            plan.notes.append(f"{short} keeps the digest that its file names.")
         elif not desired.steps[short]["build"] and state.images[short].reference != present:
             plan.notes.append(f"--min-age does not apply to {short}, which has no earlier digest of {given['image']}.")
         if update is not None and update.error:

@@ -52,7 +52,7 @@ def test_the_error_has_the_way_back_if_the_old_image_refuses_the_data(has_site):
         CONVERTS_AND_FAILS,
         Update(),
     )
-    assert "`swarm rollback 2 --with-data`" in check(WIKI, *steps)[-1].error
+    assert "`swarm rollback -p shop 2 --with-data`" in check(WIKI, *steps)[-1].error
 
 
 def test_a_project_that_was_down_returns_on_its_last_digest():

@@ -112,6 +112,8 @@ def _roll_back(session: Session, options: argparse.Namespace, output: Output, re
     returning = data.services if data is not None else set()  # their images get the data that they have had
     others = replace(plan, changes=[it for it in plan.services.values() if it.name not in returning])
     plan.findings += databases.check_databases(services, changing.state, others, prefix_service, pull)
+    if options.number not in (None, entry.number):
+        plan.notes.append(f"Deployment {entry.number} has the same services as deployment {options.number}.")
     about = ", ".join(filter(None, (format_local_time(entry.created_at), entry.user, entry.commit)))
     output.heading(f"Restoring deployment {entry.number} ({about}) of {stack}")
     output.diff(format_plan(plan))
@@ -149,7 +151,7 @@ def _roll_back(session: Session, options: argparse.Namespace, output: Output, re
             if data is not None:
                 lines.append("The volumes have their backups' data. Later writes are only in the set-aside copies.")
             elif move.is_refuted or move.error is not None:
-                jobs = [*jobs, *advise_rollback_with_data(state.history, entry.number)]
+                jobs = [*jobs, *advise_rollback_with_data(state, entry.number)]
             raise ClientError("\n".join([*lines, *jobs, *(data_advice if move.is_refuted else ())]))
         retreat.finish(move)
     output.warn([*jobs, *([] if move.site_works else move.lines)])

@@ -29,7 +29,7 @@ class DataReturn:
         self._changing, self._scaling = changing, Scaling(session, stack, changing)
         self._jobs, self._command = (
             Jobs(stack.client, tell=self._output.line),
-            f"swarm rollback {number} --with-data",
+            f"swarm rollback -p {stack.name} {number} --with-data",
         )
         self.restores = returning_data.plan_restores(self._jobs, changing.state, entry, number)
         self._warnings = list(returning_data.warn_of_other_versions(changing.state, entry, number))
@@ -46,7 +46,9 @@ class DataReturn:
         stopping = returning_data.list_services_to_stop(state, plan, self.restores)
         self._stops = plan_scale(state, dict.fromkeys(stopping, 0), {})
         plan.findings += self._stops.errors
-        if self.restores:
+        if not self.restores:
+            plan.notes.append("The last rollback has already restored these backups.")
+        else:
             plan.notes.remove(NO_DATA_CHANGES)
             plan.notes += [*returning_data.describe_restores(state, self.restores), *self._warnings]
             plan.notes += [f"These services stop until the data is back: {', '.join(stopping)}."] if stopping else []

@@ -160,7 +160,8 @@ class Update(Command):
 
     @staticmethod
     def _judge_failure(user, act, tried, due):
-        installation, former, after = user.installation, _find_version(act.before), act.after
+        installation, after = user.installation, act.after
+        former = _find_version(act.before) or installation.last
         wanted = next(iter(tried or due), former)
         can_work = wanted.is_good and wanted.schema >= after.schema
         require(not can_work, 6, "a good version has failed")
@@ -190,7 +191,7 @@ class ReturnWithData(Command):
             return
         line = f"{installation.way_back} --yes --timeout {TIMEOUT}"
         act = await user.act(user.terminal.type(line, self.fault, as_admin=True))
-        good = installation.good[int(line.split()[1])]
+        good = installation.good[int(line.split()[3])]
         require(act.result.code == 0 or not act.is_undisturbed, 5, "the advised rollback with data has failed")
         if act.result.code == 0:
             has_returned = _find_version(act.after) == good and act.after.runs(act.after.declared)

@@ -117,7 +117,7 @@ class FailedRelease:
             report.append(f"still on another image than deployment {good.number}: {', '.join(leftovers)}")
         # A rollback would cut an import short, or restore a version that is known not to work.
         is_harmful = INITIALISING in reasons.values() or find_refutation(state)
-        command = advise_rollback_with_data(state.history, good.number)
+        command = advise_rollback_with_data(state, good.number)
         if (reasons or leftovers) and not is_harmful:
             without = ", on their present data" if command else ""
             report.append(f"`swarm rollback {good.number}` returns these services too{without}.")

@@ -219,14 +219,14 @@ def find_first_backups(history: list[Entry], number: int) -> dict[str, tuple[Ent
     return first
 
 
-def advise_rollback_with_data(history: list[Entry], number: int) -> list[str]:
+def advise_rollback_with_data(state: State, number: int) -> list[str]:
     """Return the line with the command that restores a deployment and its data, if backups of files allow that."""
-    backups = [backup for _entry, backup in find_first_backups(history, number).values()]
+    backups = [backup for _entry, backup in find_first_backups(state.history, number).values()]
     if not backups or any(it["Snapshot"]["Dump"] for it in backups):
         return []
     names, moment = ", ".join(it["Volume"] for it in backups), min(it["Snapshot"]["Time"] for it in backups)
     result = f"returns the services and {names} to {format_stamp(moment)}, and sets the newer data aside"
-    return [f"`swarm rollback {number} --with-data` {result}."]
+    return [f"`swarm rollback -p {state.stack} {number} --with-data` {result}."]
 
 
 def advise_data_restore(

@@ -150,8 +150,8 @@ def _roll_back(session: Session, options: argparse.Namespace, output: Output, re
             lines = _end_failure(retreat, move, state, kept, staying if may_undo else None, recorder, is_repair)
             if data is not None:
                 lines.append("The volumes have their backups' data. Later writes are only in the set-aside copies.")
-            elif move.is_refuted or move.error is not None:
-                jobs = [*jobs, *advise_rollback_with_data(state, entry.number)]
+            elif not jobs and (move.is_refuted or move.error is not None):
+                lines += advise_rollback_with_data(state, entry.number)
             raise ClientError("\n".join([*lines, *jobs, *(data_advice if move.is_refuted else ())]))
         retreat.finish(move)
     output.warn([*jobs, *([] if move.site_works else move.lines)])

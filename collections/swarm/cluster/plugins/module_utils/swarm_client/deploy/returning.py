@@ -36,6 +36,7 @@ from .plan.proxies import may_restart
 from .plan.staying import INITIALISING, find_newly_guarded, find_staying
 from .rollback import find_newer_jobs, find_refutation, plan_rollback
 from .rollout.rolling import Rollout
+from .rollout.running_jobs import UNENDED, describe_running_jobs
 from .state import State
 
 _UNRECORDED: KeptService = {"Blobs": [], "Networks": {}, "Volumes": []}
@@ -117,7 +118,8 @@ class FailedRelease:
             report.append(f"still on another image than deployment {good.number}: {', '.join(leftovers)}")
         # A rollback would cut an import short, or restore a version that is known not to work.
         is_harmful = INITIALISING in reasons.values() or find_refutation(state)
-        command = advise_rollback_with_data(state, good.number)
+        is_migrating = describe_running_jobs(access.client, state.stack, UNENDED)  # that job must end first
+        command = [] if is_migrating else advise_rollback_with_data(state, good.number)
         if (reasons or leftovers) and not is_harmful:
             without = ", on their present data" if command else ""
             report.append(f"`swarm rollback {good.number}` returns these services too{without}.")

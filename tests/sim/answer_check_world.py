@@ -298,10 +298,10 @@ class Site:
         await self.w.until(lambda: self.is_live(service_id), 400)
         return await self.poll(is_ready=lambda: self.is_ready(service_id))
 
-    async def end(self, result):
+    async def end(self, result, whole=False):
         for service in history.services_of(self.w.store.view(), "shop"):
             await self.w.store.update(functools.partial(history.keep, self.entry_id, service))
-        return await self.w.store.update(lambda tx: history.finish(tx, self.entry_id, DeploymentResult(result)))
+        return await self.w.store.update(lambda tx: history.finish(tx, self.entry_id, DeploymentResult(result), whole))
 
     @property
     def servers(self):

@@ -94,7 +94,7 @@ async def test_a_failure_is_final_until_the_next_round(site):
     assert (await site.poll(round_=1)).state == "passed"
     with pytest.raises(Conflict):
         await site.ask(round_=0)
-    entry = await site.end("failed")
+    entry = await site.end("failed", whole=True)
     assert entry.baseline is None and "answered 500" in entry.evidence["the site"]
 
 

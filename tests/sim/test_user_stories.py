@@ -276,7 +276,7 @@ def test_status_reports_a_site_that_nobody_has_seen_after_a_migration(monkeypatc
 
 
 def test_status_reports_a_site_whose_migration_has_outlasted_the_release():
-    failing = Deploy(flaw=Flaw.DROP, fault=Fault(Strike.ERROR, 86))
+    failing = Deploy(flaw=Flaw.DROP, fault=Fault(Strike.ERROR, 83))
     _, release = check(Project(database=True, migration=True, is_near=True), Deploy(), failing)
     assert "shop_migrate still runs" in release.error
 
@@ -479,3 +479,10 @@ def test_the_errors_of_a_failed_first_release_excuse_no_later_one():
     first_attempts = Deploy(flaw=Flaw.CRASH), Deploy(flaw=Flaw.WORKER), Deploy(only="worker")
     *_, last = check(Project(proxy=True, worker=True, visitors=True), *first_attempts, Deploy(flaw=Flaw.PAGE))
     assert "GET /order answered 500" in last.error
+
+
+def test_a_release_that_fails_while_it_prunes_does_not_excuse_its_retry():
+    lost = Redeploy(fault=Fault(strike=Strike.NOT_FOUND, number=6, writes=True, late=True))
+    steps = Deploy(), Deploy(flaw=Flaw.OLD_NAME), lost, Redeploy()
+    *_, failure, retry = check(Project(proxy=True, smoke_test=True), *steps)
+    assert failure.struck.startswith("DELETE /services/") and retry.code == 1

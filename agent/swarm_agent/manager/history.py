@@ -329,11 +329,11 @@ def finish(
 
 def _hand_on_baseline(ended: Deployment) -> Baseline | None:
     """Return the baseline if the deployment may have left damage, which must not excuse the next one.
-    A pass holds only for the evidence so far, so it does not clear a deployment that was interrupted."""
+    A pass holds only for the evidence so far, so it does not clear a deployment that has ended halfway."""
     if ended.baseline is not None and all(answer.reply.failures for answer in ended.baseline.answers):
         return None  # it would excuse everything
     has_passed = ended.site is not None and ended.site.result.state is CheckState.PASSED
-    has_failed = ended.result is DeploymentResult.FAILED and not has_passed
+    has_failed = ended.result is DeploymentResult.FAILED and not (has_passed and ended.whole)
     is_unfinished = ended.result is DeploymentResult.INTERRUPTED or ended.aftermath is Aftermath.MIXED
     return ended.baseline if has_failed or is_unfinished else None
 

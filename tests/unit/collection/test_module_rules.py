@@ -49,6 +49,8 @@ STORIES = {
     "swarm_access": ({"name": "ci"}, [GRANT, {"state": "granted", "allow": ["port=81"]}, ABSENT]),
     "swarm_cluster": ({}, [{"notify": [f"heartbeat=http://localhost/{it}"]} for it in "ab"]),
     "swarm_config": ({"name": "x"}, BLOB_STORY),
+    "swarm_default_backups": ({"password": "a long password"}, [{}, {"keep": "daily=3"}, ABSENT]),
+    "swarm_image_checks": ({}, [{"enabled": True}, {"enabled": False}]),
     "swarm_env": ({"stack": "shop"}, [{"contents": encode_option({"A": ["b", []]})}, {"names": ["A"], **ABSENT}]),
     "swarm_import": ({}, [make_export()]),
     "swarm_maintenance": ({"stack": "site"}, [{}, ABSENT]),
@@ -73,6 +75,8 @@ STORIES = {
 REFUSED = {
     "swarm_access": [{"state": "granted", "allow": ["port=81"]}, {**GRANT, "public_key": "none"}],
     "swarm_cluster": [{"heartbeat": "soon"}],
+    "swarm_default_backups": [{"keep": "often"}, {"password": "short"}],
+    "swarm_image_checks": [],
     "swarm_config": [{"name": "used", **ABSENT}, {"name": "a b", "data": "x"}],
     "swarm_env": [{"contents": encode_option({"A=": ["b", []]})}],
     "swarm_import": [make_export(EndpointSpec={"Ports": [{"PublishedPort": 8080, "TargetPort": 80}]})],

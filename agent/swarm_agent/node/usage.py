@@ -90,9 +90,8 @@ class UsageRecorder:
                 measured[subject] = totals
                 if use.kills:  # its main process has survived
                     limit = read_memory_limit(task.spec)
-                    kills = Totals(
-                        -seconds // 2, -seconds // 2, use.kills, peak=limit * (not 0 < use.watermark < 0.99 * limit)
-                    )
+                    was_below_limit = 0 < use.watermark < 0.99 * limit  # then the host has lacked memory
+                    kills = Totals(-seconds // 2, -seconds // 2, use.kills, peak=0 if was_below_limit else limit)
                     self._history.add({subject._replace(kind=SubjectKind.KILL): kills})
         measured |= {UsageSubject(SubjectKind.DISK, "", path): hold(disk.used) for path, disk in self._disks.items()}
         sizes = self._workload.volumes.list_sizes()

@@ -27,10 +27,8 @@ class DataReturn:
         caller.require_administrator(stack.client, "`swarm rollback --with-data`")
         self._output: Output = session.output
         self._changing, self._scaling = changing, Scaling(session, stack, changing)
-        self._jobs, self._command = (
-            Jobs(stack.client, tell=self._output.line),
-            f"swarm rollback -p {stack.name} {number} --with-data",
-        )
+        self._jobs = Jobs(stack.client, tell=self._output.line)
+        self._command = f"swarm rollback -p {stack.name} {number} --with-data"
         self.restores = returning_data.plan_restores(self._jobs, changing.state, entry, number)
         self._warnings = list(returning_data.warn_of_other_versions(changing.state, entry, number))
         self._stops = Plan()
@@ -63,6 +61,7 @@ class DataReturn:
                 is_untouched = False
                 self._output.line(f"{', '.join(restore.volumes)}: the backup is restored")
         except ClientError as error:
-            other_way = ", or start them on the present data with `swarm start`"
+            start = f"swarm start -p {self._changing.state.stack}"
+            other_way = f", or start the services on the present data with `{start}`"
             remedy = f"run `{self._command}` again{other_way if is_untouched and isinstance(error, JobFailed) else ''}"
             raise ClientError(f"{error}\nservices may be stopped", remedy=remedy) from None

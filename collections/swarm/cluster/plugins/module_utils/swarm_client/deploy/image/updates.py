@@ -29,10 +29,9 @@ def choose_updates(desired: Desired, state: State, report: TagReport, min_age: i
         if "@" not in last or image_name(last) != image_name(given["image"]):
             continue
         if row is None:
-            reason = "the cluster does not check that tag" if state.find_service(short) else "it was removed meanwhile"
-            updates[short] = Update(
-                last.partition("@")[2], [f"{short} keeps its last digest of {given['image']}: {reason}."]
-            )
+            reason = "the cluster does not check that tag" if state.find_service(short) else "the service was down"
+            note = f"{short} keeps its last digest of {given['image']}: {reason}."
+            updates[short] = Update(last.partition("@")[2], [note])
             continue
         digest, notes = row["Digest"], []
         for sighting in reversed(row["Newer"]):

@@ -2,6 +2,7 @@
 # Upgrades the agent, and the engine if you set its version, one host at a time: workers first, the leader last.
 # It continues when the host is ready and all services have their tasks. After a failure, run it again: finished hosts
 # are only checked. An agent upgrade does not stop containers, but an engine upgrade may.
+#   ansible-playbook playbooks/upgrade.yml --check                         names what you must do, and changes nothing
 #   ansible-playbook playbooks/upgrade.yml
 #   ansible-playbook playbooks/upgrade.yml -e swarm_upgrade_drain=true -e swarm_upgrade_engine_version=27.5
 #   ansible-playbook playbooks/upgrade.yml -e swarm_upgrade_serial=25%     number or percentage of workers at a time
@@ -66,6 +67,9 @@
   roles:
     - role: swarm
   tasks:
+    - name: Name what this upgrade asks of you
+      ansible.builtin.import_tasks: tasks/name_duties.yml
+
     - name: Read the cluster membership of every host
       swarm.cluster.swarm_node_info:
       delegate_to: "{{ groups['swarm_answering'] | first }}"

@@ -177,6 +177,7 @@ ROWS = (
         "lost_quorum",
     ),
     ("playbooks/*upgrade* agent/requirements.txt", "upgrade_*"),
+    ("*dut*", "upgrade_programs"),
     ("*netcheck* U/netprobe.py", "netcheck"),
     ("U/address_survey.py U/wire.py U/background.py U/path_* U/host_paths.py", "netcheck bare_hosts"),
     ("U/files.py U/systemd.py U/local_node.py U/host_state.py U/data_tools.py U/feature_level.py", "site"),

@@ -32,6 +32,7 @@ COUNTING = (
     "tests/lab/test_story.py",
     "tests/operations/test_upgrade_folders.py",
     "tests/operations/test_upgrade_from_release.py",
+    "tests/operations/test_upgrade_programs.py",
 )
 COUNTING_LABS = 2
 """Overloaded hosts can lose requests, so each file that counts them under load gets a core of its own."""

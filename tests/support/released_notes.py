@@ -84,12 +84,16 @@ def installed(lab, commit, tmp_path_factory):
     return Notes(project, home / "hosts.yml", release)
 
 
-def upgrade_under_load(lab, notes):
-    """Upgrade to this checkout. No request may fail, and each container, certificate and record must stay."""
+def upgrade_under_load(lab, notes, upgrade=None):
+    """Upgrade to this checkout, by default with its playbook. No request may fail, and each container, certificate and
+    record must stay."""
     earlier = notes.records()
     before = containers(lab), [notes.certificate(host) for host in lab]
     with Writers(lab, notes.root) as writers:
-        Checkout().play(notes.inventory, "playbooks/upgrade.yml")
+        if upgrade:
+            upgrade()
+        else:
+            Checkout().play(notes.inventory, "playbooks/upgrade.yml")
         eventually(lambda: read_level(notes.project.manager) == levels.CURRENT)
         upgraded = time.time()
         eventually(lambda: writers.saved_in_a_row(100, upgraded), 120)

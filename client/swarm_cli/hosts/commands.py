@@ -29,6 +29,10 @@ def add_commands(commands: Commands) -> None:
     upgrade = _with_playbook(add_verb(commands, "upgrade", maintenance.upgrade, "install this version on all hosts"))
     upgrade.add_argument("--drain", action="store_true", help="move each host's tasks away first")
     upgrade.add_argument("--engine", metavar="VERSION", help="also upgrade Docker Engine, such as 28 or 28.5")
+    upgrade.add_argument("--dry-run", action="store_true", help="name what you must do, and change nothing")
+    upgrade.add_argument(
+        "--since", metavar="RELEASE", help="name the duties of the releases after this one (default: the cluster's)"
+    )
     _add_ignore_service(upgrade)
     add_drop_writes(upgrade)
     _add_timeout(upgrade)

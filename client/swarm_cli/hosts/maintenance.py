@@ -57,6 +57,8 @@ def remove(name: str, abandon_volumes: bool, timeout: int | None, options: argpa
 def upgrade(
     drain: bool,
     engine: str | None,
+    dry_run: bool,
+    since: str | None,
     ignore_service: list[str] | None,
     timeout: int | None,
     options: argparse.Namespace,
@@ -64,14 +66,20 @@ def upgrade(
 ) -> None:
     """Install this command's version of the agent on all hosts, one at a time. Containers keep running.
 
-    Upgrade the command itself first, and make a state backup with `swarm state save`.
+    It first names what the new releases ask you to do on this cluster. Upgrade the command itself, read that list
+    with --dry-run, and make a state backup with `swarm state save`.
     """
-    with operate(chosen(options), output, f"upgrading to {__version__}") as operation:
+    if since == "":
+        raise ClientError("--since is empty", remedy="name a release, such as 0.9")
+    title = f"checking the upgrade to {__version__}" if dry_run else f"upgrading to {__version__}"
+    with operate(chosen(options), output, title) as operation:
         servers = operation.servers()
         operation.log_in(servers)
         operation.refuse_downgrade(servers)
+        operation.is_check = dry_run
         report = operation.play(
             "upgrade",
+            swarm_upgrade_since=since,
             swarm_upgrade_drain=drain or None,
             swarm_drop_writes=options.drop_writes or None,
             swarm_upgrade_engine_version=engine,
@@ -79,9 +87,12 @@ def upgrade(
             swarm_upgrade_timeout=timeout,
             swarm_drain_timeout=timeout,
         )
-        operation.remember(servers)
+        if not dry_run:
+            operation.remember(servers)
         show_nodes(report.nodes, output)
         operation.warn_of_unlisted(report.nodes)
+        if dry_run:
+            output.heading("This was a dry run. Nothing was changed.")
 
 
 def reach(operation: Operation, servers: list[Server], name: str) -> str:

@@ -59,6 +59,7 @@ class Operation:
         self.cluster, self.output, self.folder = cluster, output, folder
         self.logins = Logins(folder)
         self.reached: dict[str, Login] = {}
+        self.is_check = False  # whether playbooks run in Ansible's check mode
         self._down: set[str] = set()
         self._log, self.pulse = log, Pulse(output)
 
@@ -67,7 +68,7 @@ class Operation:
         # Ansible looks for group_vars beside the real file.
         own = [self.cluster.inventory.resolve()] if self.cluster.inventory.exists() or not more else []
         given = {key: value for key, value in variables.items() if value is not None}
-        report = Report(self.output, self._log, self.pulse)
+        report = Report(self.output, self._log, self.pulse, self.is_check)
         try:
             code = playbook.run(name, [*own, *more, *self._without_waiting()], given, self.logins, self.folder, report)
         finally:

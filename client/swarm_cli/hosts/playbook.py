@@ -37,6 +37,7 @@ def run(
 
     path = next(path for place in _FOLDERS if (path := place / f"{name}.yml").exists())
     asking = [] if logins.password is None else ["--ask-become-pass"]
+    mode = ["--check"] if report.is_check else []
     with _signals_passed_on(report) as caught:
 
         def must_kill() -> bool:
@@ -46,7 +47,7 @@ def run(
         runner = ansible_runner.interface.init_runner(
             # pipx and uv do not put ansible-playbook on PATH, and one that is there belongs to another Ansible.
             binary=sys.executable,
-            cmdline=shlex.join(["-P", "-m", "ansible", "playbook", str(path), *asking]),
+            cmdline=shlex.join(["-P", "-m", "ansible", "playbook", str(path), *asking, *mode]),
             inventory=[str(inventory) for inventory in inventories],
             extravars={**variables, "command_environment": _FRONT_END},
             envvars=_environment(logins, folder),

@@ -18,16 +18,19 @@ _SHOWN = 5  # hosts in a line of progress
 # The host that runs these modules is not the one concerned.
 _ABOUT_OTHERS = ("assert", "swarm_node", "swarm_ready", "swarm_recovery", "swarm_restore")
 _PRINTED_BY_VERBS = ("Show the cluster", "Show the plan", "Show the result")
+_DUTIES = "Show the duties"
 
 
 class Report:
     """Prints a line for each task that changed hosts. The pulse also shows the task that runs.
 
     `facts` has what each host has set with `set_fact`. `nodes` and `services` are as last read.
+    With `is_check`, the playbook runs in check mode, so a task only says that it would change a host.
     """
 
-    def __init__(self, output: Output, log: TextIO, pulse: Pulse) -> None:
+    def __init__(self, output: Output, log: TextIO, pulse: Pulse, is_check: bool = False) -> None:
         self._output, self._log, self._pulse = output, log, pulse
+        self.is_check = is_check
         self.pid = 0
         self.drained = ""  # the host that the playbook has left drained
         self.facts: dict[str, Result] = {}
@@ -76,7 +79,7 @@ class Report:
         host = "" if module in _ABOUT_OTHERS else host
         if result.get("changed"):
             self._changed.append(host)
-        if module == "swarm_node" and "node" in result:
+        if module == "swarm_node" and "node" in result and not self.is_check:
             self.drained = result["node"]["hostname"] if result["node"].get("availability") == "drain" else ""
         notes = _warnings(host, result)
         if module == "set_fact":
@@ -84,6 +87,10 @@ class Report:
         elif module == "swarm_info":
             self.nodes = result.get("nodes") or self.nodes
             self.services = result.get("services", [])
+        elif module == "debug" and self._task == _DUTIES:
+            self._pulse.clear()
+            for line in result["msg"]:
+                self._output.line(line)
         elif module == "debug" and self._task not in _PRINTED_BY_VERBS:
             notes += result["msg"] if isinstance(result["msg"], list) else [result["msg"]]
         self._warn(notes)
@@ -105,7 +112,8 @@ class Report:
         self._pulse.clear()
         if self._changed:
             hosts = ", ".join(sorted(filter(None, self._changed)))
-            self._pulse.done(f"{self._task} ({hosts})" if hosts else self._task)
+            task = f"Would do: {self._task}" if self.is_check else self._task
+            self._pulse.done(f"{task} ({hosts})" if hosts else task)
         self._task, self._action, self._changed, self._busy = "", "", [], set()
 
     @property

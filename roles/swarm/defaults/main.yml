@@ -104,6 +104,7 @@ swarm_upgrade_engine_packages: >-
 swarm_upgrade_ignore_services: >-
   {{ upgrade_ignore_services if q("ansible.builtin.varnames", "^upgrade_ignore_services$")
      else [] }}
+swarm_upgrade_since: ""
 swarm_upgrade_timeout: >-
   {{ upgrade_timeout if q("ansible.builtin.varnames", "^upgrade_timeout$")
      else 300 }}

@@ -347,6 +347,11 @@ swarm_variables:
     type: list
     elements: str
     default: []
+  swarm_upgrade_since:
+    description: >-
+      Name the duties of the releases after this one, such as C("0.9"). Empty means the release that the cluster runs.
+    type: str
+    default: ""
   swarm_upgrade_timeout:
     old_name: upgrade_timeout
     description: Seconds to wait until a host is ready after its upgrade.

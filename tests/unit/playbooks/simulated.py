@@ -173,6 +173,11 @@ def swarm_problem_info(name: str, host: dict[str, Any], arguments: dict[str, Any
     return {key: [entry for one in hosts for entry in one.get(key, ())] for key in ("problems", "advice")}
 
 
+def swarm_duty_info(name: str, host: dict[str, Any], arguments: dict[str, Any]) -> dict[str, Any]:
+    """Return the host's `cluster_duties` or `host_duties`."""
+    return {"since": arguments.get("since", "0.8"), "duties": host.get(f"{arguments.get('of', 'cluster')}_duties", [])}
+
+
 def swarm_export_info(name: str, host: dict[str, Any], arguments: dict[str, Any]) -> dict[str, Any]:
     """Return an empty export."""
     return {"export": {}}
@@ -188,7 +193,7 @@ ANSWERS = {
     for function in (
         swarm_host_facts, swarm_info, swarm_cluster, swarm_join_token_info, swarm_agent, swarm_node_info,
         swarm_volume_info, swarm_recovery, swarm_problem_info, swarm_netcheck, swarm_quorum, swarm_export_info,
-        swarm_export_host_info,
+        swarm_export_host_info, swarm_duty_info,
     )
 }  # fmt: skip
 """Modules with simulated behaviour. Calls of other modules are only logged."""

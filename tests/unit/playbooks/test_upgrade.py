@@ -23,3 +23,19 @@ def test_workers_can_upgrade_in_batches_but_managers_one_by_one(fleet: Fleet, op
     # Neither manager is the leader here, so either may come first.
     assert upgraded[-4] == upgraded[-3] != upgraded[-2] == upgraded[-1]
     assert set(upgraded[-4:]) == {"manager1", "manager2"}
+
+
+def make_duty(name, when, *names):
+    return {"id": name, "release": "0.9", "when": when, "text": f"Do {name}.", "names": names, "unknown": ""}
+
+
+def test_check_mode_names_each_duty_once_also_if_the_cluster_is_not_healthy(fleet: Fleet) -> None:
+    of_cluster, failing = [make_duty("this", "after", "shop_db")], ["swarm_ready"]
+    fleet.add("manager1", member=True, cluster_duties=of_cluster, failing=failing)
+    for name in ("worker1", "worker2"):
+        fleet.add(name, "workers", member=True, host_duties=[make_duty("that", "before", name)])
+    done = fleet.play("playbooks/upgrade.yml", "--check")
+    assert done.code != 0 and not fleet.calls("swarm_agent")
+    before = done.text.index("Before the upgrade (0.9), worker1 and worker2: Do that.")
+    assert before < done.text.index("After the upgrade (0.9), shop_db: Do this.") and done.text.count("Do that.") == 1
+    assert "-e swarm_upgrade_since=0.8" in done.text

@@ -12,6 +12,7 @@ action_groups:
     - swarm_default_backups
     - swarm_disk
     - swarm_disk_info
+    - swarm_duty_info
     - swarm_env
     - swarm_env_info
     - swarm_image
@@ -58,6 +59,7 @@ plugin_routing:
     swarm_default_backups: {action_plugin: swarm.cluster.checked}
     swarm_disk: {action_plugin: swarm.cluster.checked}
     swarm_disk_info: {action_plugin: swarm.cluster.checked}
+    swarm_duty_info: {action_plugin: swarm.cluster.checked}
     swarm_engine: {action_plugin: swarm.cluster.checked}
     swarm_env_info: {action_plugin: swarm.cluster.checked}
     swarm_export_host_info: {action_plugin: swarm.cluster.checked}

@@ -33,6 +33,7 @@ class Action(enum.Enum):
     SAME_RUN = "this command", "this playbook"
     INSTALL = "`swarm init`", "site.yml"
     UPGRADE = "`swarm upgrade`", "playbooks/upgrade.yml"
+    LIST_DUTIES = "`swarm upgrade --dry-run --since {}`", "playbooks/upgrade.yml --check -e swarm_upgrade_since={}"
     RECOVER = "`swarm recover`", "playbooks/recover.yml"
     RESTORE = "`swarm restore`", "playbooks/restore.yml"
     ACTIVATE_HOST = "`swarm host activate {}`", "playbooks/drain.yml -e swarm_node={} -e swarm_availability=active"

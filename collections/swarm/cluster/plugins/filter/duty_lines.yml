@@ -1,0 +1,27 @@
+---
+DOCUMENTATION:
+  name: duty_lines
+  short_description: Describe the duties of an upgrade
+  version_added: 0.10.0
+  author: swarm.cluster contributors (@swarm-cluster)
+  description:
+    - A duty that several hosts have returned is described once.
+  positional: since
+  options:
+    _input:
+      description: The duties that M(swarm.cluster.swarm_duty_info) returns.
+      type: list
+      elements: dict
+      required: true
+    since:
+      description: The release that the module has returned.
+      type: str
+      required: true
+EXAMPLES: |
+  lines: "{{ found.duties | swarm.cluster.duty_lines(found.since) }}"
+
+RETURN:
+  _value:
+    description: A title, one line for each duty, and a pointer to the changelog. Empty if no release is newer.
+    type: list
+    elements: str

@@ -1,0 +1,25 @@
+---
+- name: Check the duties of the cluster
+  swarm.cluster.swarm_duty_info:
+    since: "{{ swarm_upgrade_since | string | default(omit, true) }}"
+  delegate_to: "{{ groups['swarm_answering'] | first }}"
+  run_once: true
+  any_errors_fatal: true
+  register: upgrade_of_cluster
+
+- name: Check the duties of each host
+  swarm.cluster.swarm_duty_info:
+    of: host
+    since: "{{ upgrade_of_cluster.since }}"
+    tools: "{{ swarm_agent_tools }}"
+  register: upgrade_of_host
+
+- name: Show the duties
+  ansible.builtin.debug:
+    msg: "{{ upgrade_duty_lines }}"
+  vars:
+    upgrade_of_hosts: "{{ ansible_play_hosts | map('extract', hostvars, ['upgrade_of_host', 'duties']) | flatten }}"
+    upgrade_duty_lines: >-
+      {{ (upgrade_of_cluster.duties + upgrade_of_hosts) | swarm.cluster.duty_lines(upgrade_of_cluster.since) }}
+  run_once: true
+  when: upgrade_duty_lines | length > 0

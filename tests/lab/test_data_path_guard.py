@@ -154,3 +154,27 @@ def packets(bed: Bed, rule: str) -> int:
     """The number of packets that matched a rule on h2."""
     lines = bed.hosts[1].run("iptables -t mangle -vS SWARM-DOORS").splitlines()
     return sum(int(line.split(" -c ")[1].split()[0]) for line in lines if rule.rpartition(" -j")[0] in line)
+
+
+def test_a_host_whose_route_leaves_by_another_link_is_not_heard_on_the_data_path(bed: Bed) -> None:
+    """A rule that names the link spares the lookup of the route. It must go when that route changes."""
+    second, third = bed.hosts[1:]
+    bed.update()
+
+    def count_arrivals() -> int:
+        forge(third.namespace, third.address, second.address, "10.0.0.22", 53)
+        time.sleep(0.3 * PATIENCE)
+        return int(second.run("cat /sys/class/net/swmesh/statistics/rx_packets"))
+
+    def has_link_rule() -> bool:
+        return f"-s {third.address}/32 -i eth0" in second.run("iptables -t raw -S SWARM-PATH")
+
+    assert has_link_rule() and count_arrivals() < count_arrivals()
+    second.run("ip link add private up type veth peer name private-end")
+    try:
+        second.run("ip link set private-end up")
+        second.run(f"ip route add {third.address}/32 dev private")
+        eventually(lambda: not has_link_rule(), timeout=10)
+        assert count_arrivals() == count_arrivals()
+    finally:
+        second.run("ip link delete private")

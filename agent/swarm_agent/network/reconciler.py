@@ -334,7 +334,8 @@ class NetworkReconciler:
             self._kernel.known = None  # only a full read restores the containers' MTU
         # A new network must not be built on an old view of the host.
         looking, facts = self._kernel.known is None, self._facts
-        engine_failures = await self._look() if looking or tables.own != self._used.own else []
+        has_news = (tables.own, tables.hosts) != (self._used.own, self._used.hosts)
+        engine_failures = await self._look(tables) if looking or has_news else []
         self._check_clashes(tables)
         used = replace(tables, endpoints=self._draining.advance(tables.endpoints, tables.hosts, time.monotonic()))
         wanted = await asyncio.to_thread(plan, used, self._facts, self._cache)
@@ -388,13 +389,15 @@ class NetworkReconciler:
         ports, problems = plan_proxies(tables, self._facts)
         return problems + self._proxies.apply(ports)
 
-    async def _look(self) -> list[str]:
+    async def _look(self, tables: NetworkTables) -> list[str]:
         """Read what the plan depends on besides the tables. Returns the engine's failures."""
         await asyncio.to_thread(self._kernel.begin_look)
         if self._lacking:
             await self._find_key()
-        around = self._around = await asyncio.to_thread(surroundings.read, self._facts, self._kernel.firewalld)
+        hosts = list(tables.hosts.values())
+        around = self._around = await asyncio.to_thread(surroundings.read, self._facts, self._kernel.firewalld, hosts)
         self._kernel.underlay = around.underlay
+        self._kernel.routed_hosts = [address for address, _link in around.host_links]
         if around.mtu and around.mtu != self._facts.mtu:
             log.info("the MTU of the data path is now %d", around.mtu)
         self._facts = around.applied_to(self._facts)

@@ -87,13 +87,13 @@ async def test_no_task_gets_a_network_that_is_about_to_be_removed(own, tmp_path)
     network = NetworkReconciler(node_id="a", underlay="192.0.2.1", engine_socket="/none", tables_file=tmp_path / "t")
     network._bridges = BridgeNetworks(Engine(), lambda: 0.0)
     network._kernel = mock.Mock(apply=lambda *_: ([], [], False))
-    network._look = network._bridges.look
+    network._look = lambda _tables: network._bridges.look()
     usual = NetworkTables(networks=[OVERLAY], own={"n1": "10.0.1.2/24"})
 
     async def is_attachable():
         return not isinstance((await asyncio.gather(network.attach("n1", 0), return_exceptions=True))[0], Exception)
 
-    async def return_to_usual():
+    async def return_to_usual(_tables):
         network.update(usual)
         answers.append(await is_attachable())
         return []
@@ -105,7 +105,7 @@ async def test_no_task_gets_a_network_that_is_about_to_be_removed(own, tmp_path)
     answers.append(await is_attachable())
     network._look = return_to_usual
     await network._round()
-    network._look = network._bridges.look
+    network._look = lambda _tables: network._bridges.look()
     await network._round()
     assert [*answers, await is_attachable()] == [True, False, False, True]
 

@@ -55,3 +55,9 @@ def test_only_changes_that_concern_us_count(kind: int, body: bytes, expected: bo
 def test_all_messages_of_a_datagram_are_read() -> None:
     data = notification(17, link(7)) + notification(29, neighbour(9)) + notification(17, link(5))
     assert disturbs(data, LINKS, TUNNELS)
+
+
+@pytest.mark.parametrize(("host", "expected"), [("10.0.1.7", True), ("10.0.2.7", False)])
+def test_a_route_to_a_host_with_a_known_link_counts(host: str, expected: bool) -> None:
+    route = bytes([2, 24]) + in_table(254)[2:] + struct.pack("=HH4B", 8, 1, 10, 0, 1, 0)
+    assert disturbs(notification(24, route), LINKS, TUNNELS, [host]) is expected

@@ -44,6 +44,7 @@ class HostKernel:
         self.known: KernelState | None = None
         self.private_key = b""  # WireGuard key
         self.underlay = 0  # interface index of the link that the tunnels use
+        self.routed_hosts: list[str] = []  # the hosts whose routes the plan depends on
         self.firewalld = Firewalld()
         self._corrected: dict[str, int] = {}  # bridge → MTU, where the engine gives containers another one
         self._looked = float("-inf")
@@ -68,7 +69,7 @@ class HostKernel:
         return (
             known is not None
             and time.monotonic() - self._looked <= LOOK_PERIOD
-            and not self._watch.disturbed(self._links, self._tunnels)
+            and not self._watch.disturbed(self._links, self._tunnels, self.routed_hosts)
             and self._firewall.undisturbed(known)
             and self.firewalld.undisturbed()
             and mtu.fits(self._corrected)

@@ -25,7 +25,7 @@ _NEW_ROUTE, _GET_ROUTE, _NEW_NEIGHBOUR, _GET_NEIGHBOUR, _NEW_RULE, _GET_RULE = 2
 _NUD_NOARP, _NUD_PERMANENT = 0x40, 0x80
 _NTF_SELF, _NTF_MASTER = 0x02, 0x04
 _NDA_DST, _NDA_LLADDR, _NDA_MASTER = 1, 2, 9
-_RTA_DST, _RTA_OIF, _RTA_GATEWAY, _RTA_SOURCE, _RTA_TABLE = 1, 4, 5, 7, 15
+_RTA_DST, _RTA_SRC, _RTA_OIF, _RTA_GATEWAY, _RTA_SOURCE, _RTA_TABLE = 1, 2, 4, 5, 7, 15
 _RTNH_ONLINK, _RTPROT_STATIC = 4, 4
 _RT_UNIVERSE, _RT_HOST, _RT_ANY_SCOPE = 0, 254, 255
 _RTN_ANY, _RTN_UNICAST, _RTN_LOCAL, _RTN_UNREACHABLE = 0, 1, 2, 7
@@ -186,11 +186,18 @@ def underlay_link(kernel: NetlinkSocket, address: str, *, behind_nat: bool) -> L
     """The link that has this address. Behind NAT no link has it, so use the link that routes to it."""
     index = next((found.link for found in list(addresses(kernel, socket.AF_INET)) if found.address == address), 0)
     if behind_nat and not index:
-        head = _ROUTE.pack(socket.AF_INET, 32, 0, 0, 0, 0, 0, 0, 0)
-        with suppress(OSError):  # no route
-            [body] = kernel.ask(_GET_ROUTE, head + pack({_RTA_DST: ip_bytes(address)}))
-            index = Attributes(body, _ROUTE.size).number(_RTA_OIF)
+        index = find_route_link(kernel, address)
     return get_link(kernel, index) if index else None
+
+
+def find_route_link(kernel: NetlinkSocket, target: str, source: str = "") -> int:
+    """Return the index of the link by which packets from `source` leave for `target`; 0 if there is no route."""
+    head = _ROUTE.pack(socket.AF_INET, 32, 32 if source else 0, 0, 0, 0, 0, 0, 0)
+    addresses = {_RTA_DST: ip_bytes(target), _RTA_SRC: ip_bytes(source) if source else None}
+    with suppress(OSError):
+        [body] = kernel.ask(_GET_ROUTE, head + pack(addresses))
+        return Attributes(body, _ROUTE.size).number(_RTA_OIF)
+    return 0
 
 
 def underlay_mtu(address: str, *, behind_nat: bool) -> int:

@@ -5,8 +5,9 @@ Blocking; runs in a worker thread.
 
 from __future__ import annotations
 
+import re
 import socket
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace
 
 from swarm_agent.model.report.host_use import HostUse
@@ -18,9 +19,13 @@ from swarm_agent.system.netlink import NetlinkSocket
 from . import host_use, nftables, rtnetlink
 from .firewalld import Firewalld
 from .host import read_sysctls
+from .links import Link
 
 _PATH_FILTER = "net/ipv4/conf/all/rp_filter"
 _BRIDGE_FILTER = "net/bridge/bridge-nf-call-iptables"
+_PLAIN_NAME = re.compile(r"\w[\w.-]*", re.ASCII)  # of a link; iptables gives some other characters a meaning
+MOST_ROUTED_HOSTS = 32
+"""In a larger cluster, the search among the senders' rules costs a packet more than the lookup of its route."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,6 +34,7 @@ class Surroundings:
 
     underlay: int = 0  # index of the link with the data path address; 0 while no link has it
     mtu: int = 0  # of that link
+    host_links: tuple[tuple[str, str], ...] = ()  # see HostFacts
     catch_alls: Sequence[int] = ()  # see routing.first_priority
     firewalld: bool = False
     strict_paths: bool = False
@@ -41,6 +47,7 @@ class Surroundings:
         return replace(
             facts,
             mtu=self.mtu or facts.mtu,
+            host_links=self.host_links,
             priority=first_priority(self.catch_alls),
             firewalld=self.firewalld,
             strict_paths=self.strict_paths,
@@ -49,14 +56,16 @@ class Surroundings:
         )
 
 
-def read(facts: HostFacts, firewalld: Firewalld) -> Surroundings:
-    """Raises OSError."""
+def read(facts: HostFacts, firewalld: Firewalld, hosts: Collection[str]) -> Surroundings:
+    """`hosts` are the data path addresses of the cluster. Raises OSError."""
     with NetlinkSocket() as kernel:
         link = rtnetlink.underlay_link(kernel, facts.underlay, behind_nat=facts.behind_nat)
         catch_alls = rtnetlink.catch_all_priorities(kernel)
+        host_links = _find_host_links(kernel, facts, link, hosts) if link else ()
     return Surroundings(
         underlay=link.index if link else 0,
         mtu=link.mtu if link else 0,
+        host_links=host_links,
         catch_alls=catch_alls,
         firewalld=firewalld.look(),
         strict_paths=read_sysctls([_PATH_FILTER]).get(_PATH_FILTER) == "1",
@@ -65,3 +74,13 @@ def read(facts: HostFacts, firewalld: Firewalld) -> Surroundings:
         can_filter_bridges=bool(read_sysctls([_BRIDGE_FILTER])),
         engine_nftables=nftables.has_table(nftables.ENGINE_TABLE),
     )
+
+
+def _find_host_links(
+    kernel: NetlinkSocket, facts: HostFacts, link: Link, hosts: Collection[str]
+) -> tuple[tuple[str, str], ...]:
+    """Return the other hosts whose route leaves by the link of the data path, each with that link's name."""
+    if len(hosts) > MOST_ROUTED_HOSTS or not _PLAIN_NAME.fullmatch(link.name):
+        return ()
+    others = sorted(set(hosts) - {facts.underlay})
+    return tuple((it, link.name) for it in others if rtnetlink.find_route_link(kernel, it, facts.source) == link.index)

@@ -10,6 +10,7 @@ Blocking, but never for long; runs in a worker thread.
 from __future__ import annotations
 
 import errno
+import ipaddress
 import socket
 import struct
 from collections.abc import Collection
@@ -24,13 +25,13 @@ _OF_ADDRESSES = (20, 21)  # address new, gone
 _NEW_ROUTE, _ROUTE_GONE = 24, 25
 _OF_RULES = (32, 33)  # rule new, gone
 _INDEX = 4  # offset of the link index in ifinfomsg, ifaddrmsg and ndmsg
-_GATEWAY, _TABLE = 5, 15  # attributes of a route
+_TARGET, _GATEWAY, _TABLE = 1, 5, 15  # attributes of a route
 _ROUTE_HEADER = 12  # bytes of rtmsg
 
 
-def disturbs(data: bytes, links: Collection[int], tunnels: Collection[int]) -> bool:
+def disturbs(data: bytes, links: Collection[int], tunnels: Collection[int], hosts: Collection[str] = ()) -> bool:
     """Whether notifications report a change to these links, these tunnels' entries or our routes, a change to any
-    rule, or to an IPv4 address or default gateway."""
+    rule, to an IPv4 address or default gateway, or to a route to one of these hosts."""
     for kind, _, body in split(data):
         if kind in _OF_RULES or (kind in _OF_ADDRESSES and body[0] == socket.AF_INET):
             return True
@@ -40,9 +41,15 @@ def disturbs(data: bytes, links: Collection[int], tunnels: Collection[int]) -> b
         elif kind in (_NEW_ROUTE, _ROUTE_GONE):
             route = Attributes(body, _ROUTE_HEADER)
             is_default = body[1] == 0 and _GATEWAY in route
-            if kind == _ROUTE_GONE if is_our_table(route.number(_TABLE)) else is_default:
+            is_foreign_news = is_default or _leads_to(route, body[1], hosts)
+            if kind == _ROUTE_GONE if is_our_table(route.number(_TABLE)) else is_foreign_news:
                 return True
     return False
+
+
+def _leads_to(route: Attributes, length: int, hosts: Collection[str]) -> bool:
+    prefix = ipaddress.ip_network((route.ip(_TARGET) or "0.0.0.0", length), strict=False)
+    return any(ipaddress.ip_address(host) in prefix for host in hosts)
 
 
 class Watch:
@@ -54,7 +61,7 @@ class Watch:
         self._link.bind((0, _GROUPS))
         self._link.setblocking(False)
 
-    def disturbed(self, links: Collection[int], tunnels: Collection[int]) -> bool:
+    def disturbed(self, links: Collection[int], tunnels: Collection[int], hosts: Collection[str] = ()) -> bool:
         """Whether any of our state changed. Consumes all pending notifications."""
         found = False
         while True:
@@ -67,7 +74,7 @@ class Watch:
                     raise
                 found = True  # notifications were lost, so assume a change
                 continue
-            found = found or disturbs(data, links, tunnels)
+            found = found or disturbs(data, links, tunnels, hosts)
 
     def close(self) -> None:
         self._link.close()

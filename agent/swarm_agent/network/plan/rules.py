@@ -77,7 +77,7 @@ def add_rules(
     """
     overlays = list(state.networks.values())
     entry_hosts = [(f"-m mac --mac-source {mesh_mac(address)}", number) for address, number in sorted(others.items())]
-    state.chains |= _raw_table(facts.port, entry_hosts, sorted({*others, *sources}))
+    state.chains |= _raw_table(facts, entry_hosts, sorted({*others, *sources}))
     state.chains |= _mangle_table(entry_hosts, task_ports)
     state.chains |= _nat_table(facts.underlay, sorted(others), overlays)
     state.chains |= _filter_table(overlays)
@@ -90,10 +90,11 @@ def match_vxlan(facts: HostFacts) -> str:
     return f"-p udp -m udp --dport {facts.tunnel_port(encrypted=True)}:{facts.port}"
 
 
-def _raw_table(port: int, entry_hosts: list[tuple[str, int]], senders: list[str]) -> dict[ChainKey, Chain]:
+def _raw_table(facts: HostFacts, entry_hosts: list[tuple[str, int]], senders: list[str]) -> dict[ChainKey, Chain]:
     """Guard the data path, and give each entry host (its match, its number) a conntrack zone."""
     zones = [f"{match} -j CT --zone-orig {number}" for match, number in entry_hosts]
-    check_sender = f"-p udp -m udp --dport {port} -j SWARM-PATH"
+    check_sender = f"-p udp -m udp --dport {facts.port} -j SWARM-PATH"
+    known_links = [f"-s {address}/32 -i {link} -j RETURN" for address, link in facts.host_links if address in senders]
     return {
         ("raw", "SWARM-UNDERLAY"): (check_sender,),
         ("raw", "SWARM-OWN-LINKS"): (
@@ -106,8 +107,10 @@ def _raw_table(port: int, entry_hosts: list[tuple[str, int]], senders: list[str]
         # packets and replies to plain containers. Accept them here; SWARM-FORWARD filters them.
         ("raw", "SWARM-LINKS"): ("! -d 127.0.0.0/8 -j ACCEPT", "-j DROP"),
         # Accept VXLAN packets only from other cluster hosts, on the link that routes back to them. Block those sent by
-        # containers, because other hosts would see this host's address as the source.
+        # containers, because other hosts would see this host's address as the source. A known link spares each
+        # packet the lookup of that route.
         ("raw", "SWARM-PATH"): (
+            *known_links,
             *(f"-s {address}/32 -m rpfilter -j RETURN" for address in senders),
             "-m addrtype --dst-type LOCAL -j DROP",
             *(f"-d {address}/32 -j DROP" for address in senders),

@@ -91,6 +91,7 @@ class HostFacts:
     can_filter_bridges: bool = True  # whether br_netfilter is loaded
     engine_nftables: bool = False  # whether the engine's firewall backend is nftables
     engine_subnets: tuple[str, ...] = ()  # IPv4, of the engine's other bridge networks; read only with that backend
+    host_links: tuple[tuple[str, str], ...] = ()  # other hosts' addresses, with the link that the route to each takes
 
     @property
     def source(self) -> str:

@@ -42,6 +42,24 @@ def test_a_vm_counts_as_hung_only_when_its_log_stops_growing() -> None:
     assert silence.too_long(length=2700, now=3101)
 
 
+def test_a_boot_fails_with_its_log_when_the_kernel_keeps_reporting_a_blocked_task(tmp_path, monkeypatch) -> None:
+    fleet, report = vms.Fleet(tmp_path), "[ {0}.4] INFO: task mount:141 blocked for more than {0} seconds.\n"
+    log = fleet.of("host1") / "serial.log"
+    log.parent.mkdir()
+    log.write_text("Begin: Mounting root file system\n" + report.format(120))
+    waits = []
+
+    def wait(seconds):
+        waits.append(seconds)
+        log.write_text(log.read_text() + report.format(241))
+
+    monkeypatch.setattr(vms, "pid_of", lambda _folder: 1)
+    monkeypatch.setattr(vms.time, "sleep", wait)
+    with pytest.raises(vms.LabError, match=r"(?s)hangs in its boot: task mount:141 .* 241 .*Mounting root"):
+        vms._wait_ready(fleet, SETTINGS, "host1", vms.EMULATION)
+    assert len(waits) == 1
+
+
 def test_guests_expose_only_ssh_and_reach_only_each_other() -> None:
     door, wire = (word for word in line().split() if word.startswith(("user,", "socket,")))
     assert "restrict=on" in door and "hostfwd=tcp:127.0.0.1:16221-:22" in door

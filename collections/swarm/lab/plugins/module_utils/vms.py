@@ -18,6 +18,7 @@ import hashlib
 import ipaddress
 import json
 import os
+import re
 import shutil
 import signal
 import socket
@@ -40,6 +41,9 @@ _MAX_VMS = 16
 # A VM counts as hung if its serial log does not grow for this long, multiplied by `Accelerator.patience`. A timeout for
 # the whole boot would fail VMs that boot slowly on a busy machine.
 _SILENT_SECONDS = 40
+# The kernel repeats this report, so the log of a VM that hangs in a system call keeps growing.
+_BLOCKED_TASK = re.compile(r"task (\S+) blocked for more than ([0-9]+) seconds")
+_BLOCKED_SECONDS = 240
 _HOST_KEY = "lab-host-key "
 # QEMU's control socket in the VM's folder. The path is relative, because a socket's path holds only 107 bytes.
 MONITOR = "qmp.sock"
@@ -159,6 +163,11 @@ class Silence:
         return now - self.since > self.limit
 
 
+def find_blocked_task(log: str) -> str:
+    """Return the kernel's report of a task that has waited too long for a busy machine to explain it, or ""."""
+    return next((found[0] for found in _BLOCKED_TASK.finditer(log) if int(found[2]) >= _BLOCKED_SECONDS), "")
+
+
 def decide(wanted: Mapping[str, str], present: Mapping[str, str], running: Sequence[str]) -> Plan:
     """Compare the wanted VMs with those that have a disk. Both are given as {name: configuration fingerprint}."""
     remove = [name for name, mark in present.items() if wanted.get(name) != mark]
@@ -194,11 +203,14 @@ def command_line(settings: Settings, name: str, folder: Path, chosen: Accelerato
     if settings.tap:
         wire = f"tap,id=wire,ifname={settings.tap},script=no,downscript=no"
     processor = SLOW_CLOCK_FLAGS if settings.tap and chosen == EMULATION else chosen.flags
+    # With room for only one processor, QEMU before 8.1 omits the guest's memory barriers. A disk's interrupt can then
+    # get lost, and the guest waits for ever.
+    processors = "1,maxcpus=2" if processor == EMULATION.flags else "1"
     return [
         *(QEMU, "-name", f"lab-{name}", "-nodefaults", "-display", "none", "-no-reboot", "-daemonize"),
         *("-pidfile", str(folder / "pid"), "-serial", f"file:{folder / 'serial.log'}"),
         *("-qmp", f"unix:{MONITOR},server=on,wait=off"),
-        *(*processor, "-smp", "1", "-m", str(settings.memory)),
+        *(*processor, "-smp", processors, "-m", str(settings.memory)),
         *("-kernel", str(image.kernel), "-initrd", str(image.initrd), "-append", " ".join(words)),
         # cache=unsafe is enough: flushed data is in this machine's page cache, which survives when the guest is killed.
         *("-drive", f"file={folder / 'disk.qcow2'},if=virtio,format=qcow2,cache=unsafe,discard=unmap"),
@@ -322,12 +334,22 @@ def _wait_ready(fleet: Fleet, settings: Settings, name: str, chosen: Accelerator
     log = fleet.of(name) / "serial.log"
     silence = Silence(_SILENT_SECONDS * chosen.patience, time.monotonic())
     while not (_host_key(fleet, name) and _greets(settings.ssh_port(name))):
-        gone = fleet.pid(name) is None
-        if gone or silence.too_long(log.stat().st_size if log.exists() else 0, time.monotonic()):
-            last = "\n".join(log.read_text(errors="replace").splitlines()[-60:]) if log.exists() else "(no log)"
-            what = "exited unexpectedly" if gone else f"is not ready and printed no output for {silence.limit} s"
+        text = log.read_text(errors="replace") if log.exists() else ""
+        if what := _describe_failed_boot(text, fleet.pid(name) is None, silence):
+            last = "\n".join(text.splitlines()[-60:]) or "(no log)"
             raise LabError(f"{name} ({chosen.name}) {what}. Last lines of its serial console ({log}):\n{last}")
         time.sleep(0.25)
+
+
+def _describe_failed_boot(log: str, is_gone: bool, silence: Silence) -> str:
+    """Return why a VM will not get ready; "" while it may."""
+    if is_gone:
+        return "exited unexpectedly"
+    if blocked := find_blocked_task(log):
+        return f"hangs in its boot: {blocked}"
+    if silence.too_long(len(log), time.monotonic()):
+        return f"is not ready and printed no output for {silence.limit} s"
+    return ""
 
 
 def _host_key(fleet: Fleet, name: str) -> str:

@@ -222,6 +222,13 @@ lock: $(VENV)/.made ## regenerate agent/requirements.txt, the agent's packages a
 	sed -i '2,$$d' agent/requirements.txt
 	$(BIN)/uv pip compile --quiet --universal --generate-hashes --python-version 3.11 --no-header --no-annotate agent/pyproject.toml >> agent/requirements.txt
 
+audit: $(VENV)/.made ## look up the agent's locked packages in PyPI's list of known vulnerabilities
+	$(BIN)/python -m pip install --quiet --disable-pip-version-check -e '.[audit]'
+	$(BIN)/pip-audit --strict --require-hashes --disable-pip --requirement agent/requirements.txt
+
+release-files: $(VENV)/.made ## the wheel, the tarball, the bill of materials and their checksums, in dist/release (TAG=v0.10.0)
+	$(BIN)/python collections/release_files.py '$(TAG)'
+
 dist: $(VENV)/.made ## the collection with playbooks, roles and agents as one tarball, for hosts and controllers without an index
 	$(BIN)/python collections/package.py
 

@@ -39,6 +39,7 @@ nav:
   - Concepts:
       - concepts/cluster.md
       - concepts/alternatives.md
+      - reference/promises.md
   - How-to:
       - Applications:
           - how-to/deploy.md

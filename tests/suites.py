@@ -29,6 +29,7 @@ ROWS = (
     ("tests/unit/collection/test_preview_plays.py", "deep"),
     ("tests/unit/collection/test_module_rules.py", "deep"),
     ("tests/unit/collection/test_package.py", "test"),
+    ("tests/unit/collection/test_release_files.py", "test"),
     ("tests/unit/collection/test_wheel.py", "test"),
     ("tests/unit/collection/test_renamed_fields.py", "test"),  # runs mypy without a cache
     ("tests/unit/collection/test_builders.py", "test"),  # starts engines

@@ -1,0 +1,30 @@
+# The agent brings its own Python packages, so the updates of a distribution do not patch them.
+# This job fails if one of them has a known vulnerability, on the main branch or in the newest release.
+name: Vulnerabilities
+
+on:
+  schedule:
+    - cron: "41 4 * * 1"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  audit:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    strategy:
+      fail-fast: false
+      matrix:
+        of: [main, release]
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0  # for the tags
+      - name: Take the packages of the newest release
+        if: matrix.of == 'release'
+        run: |
+          newest=$(git tag --list 'v[0-9]*' --sort=-version:refname | head -n 1)
+          git checkout "${newest:?no version tag exists}" -- agent/requirements.txt
+      - run: make audit

@@ -7,6 +7,7 @@ machine's accounts stay as they are.
 from __future__ import annotations
 
 import os
+import re
 import shlex
 import shutil
 import subprocess
@@ -27,6 +28,9 @@ _PACKAGED = (
     "pyproject.toml", "hatch_build.py", "LICENSE", "README.md", "agent", "collections", "client", "playbooks", "roles",
 )  # fmt: skip
 _ALSO_CLONED = ("monitoring", "examples", "galaxy.yml", "meta", "plugins", "site.yml", ".gitattributes")
+
+PINNED = re.search(r"git\+URL@(\S+)", (ROOT / "docs/how-to/install.md").read_text())[1]
+"""The tag that the manual installs."""
 
 
 class Laptop:
@@ -89,7 +93,7 @@ class Laptop:
                 shutil.copy(ROOT / name, repository / name, follow_symlinks=False)
         version = repository / "agent" / "swarm_agent" / "__init__.py"
         version.write_text(version.read_text().replace(old, new))
-        run(["sh", "-c", f"git init && {COMMIT}"], cwd=repository)
+        run(["sh", "-c", f"git init && {COMMIT} && git tag {PINNED}"], cwd=repository)
         return repository
 
     def write(self, path: str, text: str, mode: str = "644") -> None:

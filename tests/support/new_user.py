@@ -32,7 +32,7 @@ class User:
         self.laptop.write(".ssh/known_hosts", known_hosts.read_text())
         repository = self.laptop.repository()
         run(["chown", "-R", f"{UID}:{UID}", str(repository)])
-        self.values["git clone URL"] = f"git clone {repository}"
+        self.values[" URL swarm"] = f" {repository} swarm"
 
     def follow(self, steps):
         for step in steps:

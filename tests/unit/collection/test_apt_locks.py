@@ -190,3 +190,9 @@ def test_preflight_notices_a_lock_of_another_program(tmp_path, monkeypatch):
         assert "lock" in warnings and "apt" in warnings
         holder.communicate(b"\n")
     assert packages.lock_warning() == ""
+
+
+def test_check_mode_finds_a_new_version_and_leaves_the_hosts_lists(module, tmp_path):
+    module.check_mode, module.tmpdir = True, str(tmp_path / "private")
+    assert plan(module) == {"engine-for-tests": "1.2"}
+    assert [path.name for path in (tmp_path / "state/lists").iterdir()] == ["partial"]

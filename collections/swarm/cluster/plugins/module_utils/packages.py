@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import os
 import re
+import shutil
 import time
 
 # Packages to install on a host without an engine. The first one contains dockerd.
@@ -85,6 +86,7 @@ class Packages:
     def __init__(self, module):
         self.module = module
         self.refresh_error = ""  # why the last refresh failed
+        self._apt_options = []
         self.manager = next((name for name in ("apt", "dnf") if module.get_bin_path(self._program(name))), "")
 
     def installed(self, name):
@@ -120,6 +122,14 @@ class Packages:
         if self.manager == "apt":
             return madison(self._run(["apt-cache", "madison", name])[1])
         return dnf_versions(self._run(["dnf", "--quiet", "list", "--showduplicates", name])[1], name)
+
+    def use_private_index(self, folder: str) -> None:
+        """Let apt work on a copy of its lists in this folder, so that a refresh changes nothing on the host."""
+        if self.manager != "apt":
+            return
+        lists = os.path.join(folder, "lists")
+        shutil.copytree("/var/lib/apt/lists", lists, ignore=shutil.ignore_patterns("lock", "partial"), symlinks=True)
+        self._apt_options = ["--option", f"Dir::State::lists={lists}", "--option", f"Dir::Cache={folder}"]
 
     def refresh(self, optional=False):
         """Update the package index. The module fails if the index stays locked, unless this is `optional`. Other errors
@@ -176,7 +186,8 @@ class Packages:
             time.sleep(LOCK_PAUSE)
 
     def _run(self, command):
-        return self.module.run_command(command, environ_update=_ENVIRONMENT)
+        options = self._apt_options if command[0].startswith("apt-") else []
+        return self.module.run_command([*command, *options], environ_update=_ENVIRONMENT)
 
     @staticmethod
     def _program(name):

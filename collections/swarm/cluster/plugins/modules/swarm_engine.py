@@ -47,7 +47,8 @@ options:
       - Engine version, such as C(27.5.1), or a version prefix, such as C(27). By default, an installed engine is not
         changed, and a host without one gets the default version of its repositories.
       - An installed package that matches is kept. Otherwise the latest matching package is installed, which can be an
-        upgrade or a downgrade. If the package lists have no match, they are refreshed, even in check mode.
+        upgrade or a downgrade. If the package lists have no match, they are refreshed. Check mode refreshes only a
+        temporary copy of apt's lists.
       - A running engine with a different version is restarted, even if its packages were replaced manually.
     type: str
     version_added: 0.3.0
@@ -173,6 +174,8 @@ def lacking(module, packages, dockerd):
     try:
         return {**engine_plan(packages, *options), **plan}
     except LookupError:
+        if module.check_mode:
+            packages.use_private_index(module.tmpdir)
         packages.refresh()
     try:
         return {**engine_plan(packages, *options), **plan}

@@ -186,7 +186,10 @@ ROWS = (
     ("U/declare_list.py U/service_module.py U/info_module.py", "module_rules modules"),
     ("U/label_settings.py", "router_and_volumes"),
     ("U/autolock.py L/operations/availability.py L/operations/readiness.py", "reboot verbs"),
-    ("collections/package.py agent/package.py pyproject.toml hatch_build.py", "first_hour one_command laptops"),
+    (
+        "collections/package.py collections/release_files.py agent/package.py pyproject.toml hatch_build.py",
+        "first_hour one_command laptops",
+    ),
     (".github/workflows/* docs/how-to/pipelines.md docs/how-to/previews.md docs/start/grow.md", "workflows"),
     # The examples and the lab
     ("examples/infrastructure/* */cluster/galaxy.yml playbooks/services.yml", "infrastructure"),

@@ -12,6 +12,7 @@
     of: host
     since: "{{ upgrade_of_cluster.since }}"
     tools: "{{ swarm_agent_tools }}"
+    agent_home: "{{ swarm_agent_home }}"
   register: upgrade_of_host
 
 - name: Show the duties
@@ -19,7 +20,8 @@
     msg: "{{ upgrade_duty_lines }}"
   vars:
     upgrade_of_hosts: "{{ ansible_play_hosts | map('extract', hostvars, ['upgrade_of_host', 'duties']) | flatten }}"
+    upgrade_unchecked: "{{ groups['managers'] | union(groups['workers'] | default([])) | difference(ansible_play_hosts) }}"
     upgrade_duty_lines: >-
-      {{ (upgrade_of_cluster.duties + upgrade_of_hosts) | swarm.cluster.duty_lines(upgrade_of_cluster.since) }}
+      {{ (upgrade_of_cluster.duties + upgrade_of_hosts) | swarm.cluster.duty_lines(upgrade_of_cluster.since, upgrade_unchecked) }}
   run_once: true
   when: upgrade_duty_lines | length > 0

@@ -102,6 +102,12 @@ def test_the_duties_can_be_listed_again(site):
     assert "not checked" not in told and "journal" not in told
 
 
+def test_a_dry_run_fails_if_the_upgrade_would(site):
+    site.first.docker("service create --detach --name nowhere --constraint node.labels.none==true alpine")
+    assert "would stop" in site.queue.type("swarm upgrade --cluster site --dry-run", code=1)
+    site.first.docker("service rm nowhere")
+
+
 def test_the_messages_survive_the_next_restart(site):
     [before] = site.queue.running("rabbitmq")
     site.queue.type("swarm restart rabbitmq")

@@ -91,6 +91,9 @@ def upgrade(
             operation.remember(servers)
         show_nodes(report.nodes, output)
         operation.warn_of_unlisted(report.nodes)
+        if report.is_unhealthy:
+            remedy = "fix what the warnings name, or pass --ignore-service for a service that you know to be broken"
+            raise ClientError("the upgrade would stop, because the cluster is not healthy", remedy=remedy)
         if dry_run:
             output.heading("This was a dry run. Nothing was changed.")
 

@@ -31,6 +31,7 @@ class Report:
     def __init__(self, output: Output, log: TextIO, pulse: Pulse, is_check: bool = False) -> None:
         self._output, self._log, self._pulse = output, log, pulse
         self.is_check = is_check
+        self.is_unhealthy = False  # in check mode: a real run would fail while it waits for the cluster
         self.pid = 0
         self.drained = ""  # the host that the playbook has left drained
         self.facts: dict[str, Result] = {}
@@ -84,6 +85,8 @@ class Report:
         notes = _warnings(host, result)
         if module == "set_fact":
             self.facts.setdefault(host, {}).update(result.get("ansible_facts", {}))
+        elif module == "swarm_ready":
+            self.is_unhealthy |= bool(result.get("problems"))
         elif module == "swarm_info":
             self.nodes = result.get("nodes") or self.nodes
             self.services = result.get("services", [])

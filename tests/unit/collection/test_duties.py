@@ -2,6 +2,7 @@
 
 import json
 import os
+import time
 
 import pytest
 from ansible_collections.swarm.cluster.plugins.module_utils import cluster_duties, duties, host_duties
@@ -21,7 +22,7 @@ POSTGRES = {"image": "postgres:17", "volumes": ["a:/var/lib/postgresql/data"]}
 ONCE = {"image": "web:1", "restart": "no"}
 PROJECTS = {
     "returning_databases": (["shop_db"], {"db": POSTGRES}, {"db": {"image": "redis:7"}}),
-    "postgres_indexes": (["shop_db"], {"db": POSTGRES}, {"db": {"image": "mariadb:11", "volumes": ["a:/data"]}}),
+    "postgres_indexes": (["shop_db"], {"db": POSTGRES}, {"db": {**POSTGRES, "volumes": ["a:/backup"]}}),
     "long_stops": (
         ["shop_api"],
         {"api": {"image": "a", "stop_grace_period": "1m", "ports": ["81:80"]}},
@@ -34,9 +35,9 @@ PROJECTS = {
         {"api": {"image": "a", "labels": CHECKED}},
     ),
     "single_replicas": (
-        ["shop_api"],
-        {"api": {"image": "a", "ports": ["81:80"]}},
-        {"api": {"image": "a", "ports": ["81:80"], "deploy": {"replicas": 2}}},
+        ["shop_web"],
+        {},
+        {"web": {"image": "a", "deploy": {"replicas": 2}}, "db": POSTGRES, "once": ONCE},
     ),
     "smoke_tests": (
         ["shop_smoke"],
@@ -111,7 +112,8 @@ async def test_only_an_image_that_a_deployment_has_built_counts_as_built(shop, f
 
 
 async def test_secrets_and_configs_of_earlier_modules_are_named(upgraded, module, find):
-    await upgraded.call("POST", "/configs/create", {"Name": "old_v1", "Data": "eA=="})
+    for name in ("old_v1", "old_v2", "mine_v1"):
+        await upgraded.call("POST", "/configs/create", {"Name": name, "Data": "eA=="})
     await upgraded.call(
         "POST", "/secrets/create", {"Name": "peer", "Data": "eA==", "Labels": {"ansible_key": "a" * 56}}
     )
@@ -165,8 +167,9 @@ class Engine:
     find = get
 
 
-def container(labels, source="/data", name="/shop-db-1"):
-    return {"Id": "c", "Names": [name], "Labels": labels, "Mounts": [{"Source": source, "RW": True}]}
+def container(labels, source="/data", name="/shop-db-1", image="db:1"):
+    about = {"Id": "c", "Names": [name], "Image": image, "ImageID": f"id of {image}", "State": "running"}
+    return about | {"Labels": labels, "Mounts": [{"Source": source, "RW": True}]}
 
 
 def linked(*options):
@@ -174,7 +177,8 @@ def linked(*options):
     return {"Name": "/tool", "HostConfig": {"DnsOptions": options}, "NetworkSettings": {"Networks": networks}}
 
 
-TASK, OF_COMPOSE = container({"com.docker.swarm.task.id": "t"}), {"com.docker.compose.project": "shop"}
+TASK = container({"com.docker.swarm.task.id": "t", "com.docker.swarm.service.name": "shop_db"})
+OF_COMPOSE = {"com.docker.compose.project": "shop"}
 POOLS = {"DefaultAddressPools": [{"Base": "10.9.0.0/16"}]}
 LOGGED = "Jan 02 10:00:00 one python3[81]: ansible-swarm.cluster.{} Invoked with {} socket=/run/swarm-agent/docker.sock"
 HOSTS = {
@@ -200,15 +204,15 @@ HOSTS = {
         {"options": {"proxies": {"http-proxy": "http://me:secret@proxy.test:3128"}}},
         {"options": {"proxies": {"http-proxy": "http://proxy.test:3128"}}},
     ),
-    "compose_copies": (
-        ["shop-db-1 on one"],
-        {"engine": Engine(containers=[TASK, container(OF_COMPOSE)])},
-        {"engine": Engine(containers=[TASK, container(OF_COMPOSE, "/other")])},
+    "copies_of_tasks": (
+        ["copy on one", "shop-db-1 on one"],
+        {"engine": Engine(containers=[TASK, container(OF_COMPOSE, image="a"), container({}, "/data", "/copy", "db:2")])},
+        {"engine": Engine(containers=[TASK, container(OF_COMPOSE, "/other"), container({}, image="backup:1")])},
     ),
     "local_log_drivers": (
-        ["one"],
-        {"engine": Engine({"LoggingDriver": "local"}, [TASK])},
-        {"engine": Engine({"LoggingDriver": "json-file"}, [TASK])},
+        ["shop_db"],
+        {"engine": Engine({"LoggingDriver": "local"}, [TASK], {"HostConfig": {"LogConfig": {"Type": "local"}}})},
+        {"engine": Engine({"LoggingDriver": "local"}, [TASK], {"HostConfig": {"LogConfig": {"Type": "json-file"}}})},
     ),
     "links_with_ndots": (
         ["tool on one"],
@@ -220,13 +224,15 @@ HOSTS = {
 
 @pytest.fixture
 def check_host(tmp_path, monkeypatch):
-    def check(engine=None, tools=None, options=(), journal="", script='cat "$0.lines"; test -s "$0.lines"'):
+    def check(engine=None, tools=None, options=(), journal="", begin=1, script='cat "$0.lines"; test -s "$0.lines"'):
         (tmp_path / "daemon.json").write_text(json.dumps(dict(options)))
         (tmp_path / "journalctl.lines").write_text(journal)
-        (tmp_path / "journalctl").write_text(f"#!/bin/sh\n{script}\n")
+        (tmp_path / "journalctl").write_text(
+            f"#!/bin/sh\ncase $* in *short-unix) exec echo {begin}.5 one;; esac\n{script}\n"
+        )
         (tmp_path / "journalctl").chmod(0o755)
         monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
-        host = host_duties.Host("one", engine or Engine(), str(tmp_path / "daemon.json"), tools)
+        host = host_duties.Host("one", engine or Engine(), str(tmp_path / "daemon.json"), tools, str(tmp_path))
         return host_duties.DUTIES.find_duties(host, ["0.9", "0.10"])
 
     return check
@@ -239,6 +245,11 @@ def test_a_duty_names_only_the_host_that_it_concerns(check_host, duty):
     assert check_host(**harmless) == []
 
 
+def test_a_journal_that_begins_after_the_installation_proves_nothing(check_host):
+    [duty] = check_host(begin=int(time.time()) + 60)
+    assert duty["id"] == "logged_secrets" and "no longer has all lines" in duty["names"][0]
+
+
 def test_a_duty_that_cannot_be_checked_is_named_with_the_reason(check_host):
     class Silent:
         def get(self, path, **_query):
@@ -246,7 +257,7 @@ def test_a_duty_that_cannot_be_checked_is_named_with_the_reason(check_host):
 
     found = check_host(Silent(), script="echo 'Compiled without pattern matching support' >&2; exit 1")
     unknown = {it["id"]: it["unknown"] for it in found}
-    assert "pattern matching" in unknown["logged_secrets"] and "60 s" in unknown["compose_copies"]
+    assert "pattern matching" in unknown["logged_secrets"] and "60 s" in unknown["copies_of_tasks"]
     assert sum("not checked" in line for line in duties.describe_duties(found, "0.8")) == len(found) == 5
 
 

@@ -39,3 +39,11 @@ def test_check_mode_names_each_duty_once_also_if_the_cluster_is_not_healthy(flee
     before = done.text.index("Before the upgrade (0.9), worker1 and worker2: Do that.")
     assert before < done.text.index("After the upgrade (0.9), shop_db: Do this.") and done.text.count("Do that.") == 1
     assert "-e swarm_upgrade_since=0.8" in done.text
+
+
+def test_a_host_outside_of_the_run_is_named_if_a_release_has_duties_for_hosts(fleet: Fleet) -> None:
+    fleet.add("manager1", member=True, failing=["swarm_ready"])
+    fleet.add("worker1", "workers", member=True)
+    limited = "playbooks/upgrade.yml", "--check", "--limit", "manager1"
+    assert "does not reach them: worker1" in fleet.play(*limited).text
+    assert "find nothing for you to do" in fleet.play(*limited, "-e", "swarm_upgrade_since=0.9").text

@@ -6,7 +6,7 @@ DOCUMENTATION:
   author: swarm.cluster contributors (@swarm-cluster)
   description:
     - A duty that several hosts have returned is described once.
-  positional: since
+  positional: since, unchecked
   options:
     _input:
       description: The duties that M(swarm.cluster.swarm_duty_info) returns.
@@ -17,6 +17,11 @@ DOCUMENTATION:
       description: The release that the module has returned.
       type: str
       required: true
+    unchecked:
+      description: The hosts on which the module has not run.
+      type: list
+      elements: str
+      default: []
 EXAMPLES: |
   lines: "{{ found.duties | swarm.cluster.duty_lines(found.since) }}"
 

@@ -24,6 +24,7 @@ from .swarm_client.resources.previews import list_setups
 from .swarm_client.resources.registry_logins import HUB, LOGIN_LABEL, parse_registry
 from .swarm_client.resources.stack_variables import list_variables
 from .swarm_client.rules import job_labels, levels, programs
+from .swarm_client.rules.folders import is_inside
 from .swarm_client.rules.preview_names import HOST_LABEL, SET_SUFFIX
 from .swarm_client.rules.preview_risks import is_signing_key
 from .swarm_client.rules.route_labels import group_by_route
@@ -131,15 +132,16 @@ def find_empty_signing_keys(cluster: Cluster) -> Iterator[str]:
 
 @DUTIES.add(
     "0.9",
-    AFTER,
-    "After a power failure of all hosts, the leader now waits up to 90 s for hosts that still boot. If this service's "
-    "only host does not return, it is down that much longer. A second replica avoids that.",
+    BEFORE,
+    "After a power failure of all hosts, the leader will wait up to 90 s for hosts that still boot. If this service's "
+    "only host does not return, it is down that much longer. A replica on another host avoids that.",
 )
 def find_single_replicas(cluster: Cluster) -> Iterator[str]:
     if len(list_nodes(cluster.client)) > 1:
         # A service with data stays on its host anyway.
-        movable = (spec for spec in cluster.services if not _list_data_folders(spec))
-        yield from (it["Name"] for it in movable if replicas_of(it) == 1 and (ports_of(it) or _has_route(it)))
+        for spec in (it for it in cluster.services if not _list_data_folders(it)):
+            if replicas_of(spec) == 1 and restart_policy_of(spec).get("Condition") != "none":
+                yield spec["Name"]
 
 
 @DUTIES.add(
@@ -162,8 +164,10 @@ def find_offsite_buckets(cluster: Cluster) -> Iterator[str]:
 )
 def find_postgres_indexes(cluster: Cluster) -> Iterator[str]:
     for spec in cluster.services:
-        folders = _list_data_folders(spec)
-        if folders and programs.recognise_program(labels_of(spec), [image_of(spec)], folders) is programs.POSTGRES:
+        folders, variables = _list_data_folders(spec), container_of(spec).get("Env") or ()
+        usual = [*programs.POSTGRES.folders, *(it.partition("=")[2] for it in variables if it.startswith("PGDATA="))]
+        has_data = any(is_inside(folder, it) or is_inside(it, folder) for folder in folders for it in usual)
+        if has_data and programs.recognise_program(labels_of(spec), [image_of(spec)], folders) is programs.POSTGRES:
             yield spec["Name"]
 
 
@@ -248,10 +252,11 @@ def find_scheduled_jobs(cluster: Cluster) -> Iterator[str]:
     "names.",
 )
 def find_unlabelled_versions(cluster: Cluster) -> Iterator[str]:
-    for config in list_blobs(cluster.client, "config"):
-        name = config["Spec"]["Name"]
-        if blobs.strip_version(name) != name and not {blobs.VERSION_LABEL, blobs.NAMESPACE} & labels_of(config).keys():
-            yield name
+    configs = list_blobs(cluster.client, "config")
+    for name in {blobs.strip_version(config["Spec"]["Name"]) for config in configs}:
+        for _number, config in blobs.versions(name, configs)[:-1]:
+            if not {blobs.VERSION_LABEL, blobs.NAMESPACE} & labels_of(config).keys():
+                yield config["Spec"]["Name"]
 
 
 @DUTIES.add(

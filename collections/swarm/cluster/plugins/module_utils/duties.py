@@ -95,13 +95,13 @@ def merge_duties(duties: Iterable[Duty]) -> list[Duty]:
     return sorted(merged.values(), key=lambda it: (it["when"] != BEFORE, _LEVELS[it["release"]]))
 
 
-def describe_duties(duties: Iterable[Duty], since: str) -> list[str]:
+def describe_duties(duties: Iterable[Duty], since: str, unchecked: Sequence[str] = ()) -> list[str]:
     """Return one paragraph for each duty, between a title and a pointer to the changelog."""
     releases, merged = list_later_releases(since), merge_duties(duties)
     if not releases:
         return []
     passed = join_names(releases, len(releases))
-    if not merged:
+    if not merged and not unchecked:
         return [f"The checks of {passed} find nothing for you to do. CHANGELOG.md has what no check can see."]
     lines = [f"What you must do for the upgrade from {since}:"]
     for duty in merged:
@@ -110,5 +110,7 @@ def describe_duties(duties: Iterable[Duty], since: str) -> list[str]:
             f"- {duty['when'].capitalize()} the upgrade ({duty['release']}), "
             f"{'; '.join(filter(None, subjects))}: {duty['text']}"
         )
+    if unchecked:
+        lines.append(f"- Not checked, because this run does not reach them: {join_names(unchecked, MOST_NAMES)}.")
     again = Action.LIST_DUTIES(since)
     return [*lines, f"CHANGELOG.md has what no check can see, under {passed}. To see this list again, run {again}."]

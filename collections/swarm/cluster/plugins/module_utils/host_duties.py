@@ -11,13 +11,17 @@ import subprocess
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from functools import cached_property
+from typing import Any
 
 from . import engineconfig
 from .duties import AFTER, BEFORE, DutyTable
 from .swarm_client.api.answers import Json
 from .swarm_client.api.client import Client
+from .swarm_client.api.errors import Unreachable
+from .swarm_client.rules.programs import name_program
 
 TASK_LABEL, PROJECT_LABEL = "com.docker.swarm.task.id", "com.docker.compose.project"
+SERVICE_LABEL = "com.docker.swarm.service.name"
 BUILD_TOOLS = ("tar", "gzip", "git", "buildx")
 JOURNAL_SECONDS = 60
 _EMPTY = r"(?!None|\{\}|\[\]|NOT_LOGGING)"
@@ -38,14 +42,31 @@ class Host:
     engine: Client
     engine_config: str
     tools: Sequence[str] | None
+    agent_home: str
 
     @cached_property
     def info(self) -> Json:
-        return dict(self.engine.get("/info"))
+        return dict(self._ask_engine("/info"))
 
     @cached_property
     def containers(self) -> list[Json]:
-        return list(self.engine.get("/containers/json", all=1))
+        return list(self._ask_engine("/containers/json", all=1))
+
+    def _ask_engine(self, path: str, **query: object) -> Any:
+        try:
+            return self.engine.get(path, **query)
+        except Unreachable:  # its text asks for the agent
+            raise OSError("Docker does not run") from None
+
+    def has_lost_journal(self) -> bool:
+        """Return whether the journal begins after the agent was first installed. Raises OSError and ValueError."""
+        born = subprocess.run(["stat", "--format=%W", self.agent_home], capture_output=True, text=True, check=False)
+        command = ["journalctl", "--quiet", "--no-pager", "--output=short-unix"]
+        with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as journal:
+            first = journal.stdout.readline() if journal.stdout else b""
+            journal.kill()
+        installed = int(born.stdout or 0)  # 0 if the file system does not say
+        return not first or 0 < installed < float(first.split()[0])
 
     def read_invocations(self) -> list[str]:
         """Return the journal's lines about calls of Ansible's modules. Raises OSError."""
@@ -61,6 +82,11 @@ class Host:
 
 def _is_task(container: Json) -> bool:
     return TASK_LABEL in (container.get("Labels") or {})
+
+
+def _name_image(container: Json) -> str:
+    """Return the image's name without its version, or its id if the container has no name for it."""
+    return str(container["Image"] if container["Image"].startswith("sha256:") else name_program(container["Image"]))
 
 
 def _list_written_folders(container: Json) -> set[str]:
@@ -91,10 +117,12 @@ def find_address_pools(host: Host) -> Iterator[str]:
 @DUTIES.add(
     "0.9",
     AFTER,
-    "Earlier modules have written their options to this host's journal. Rotate the secrets among them; "
+    "Earlier modules wrote their options to the journal. Rotate the secrets that you gave them; "
     "`journalctl --grep 'Invoked with'` shows what was logged. Look in forwarded logs and saved --diff output too.",
 )
 def find_logged_secrets(host: Host) -> Iterator[str]:
+    if host.has_lost_journal():
+        yield f"{host.name} (its journal no longer has all lines since the installation)"
     for line in host.read_invocations():
         caller, _words, options = line.partition("Invoked with")
         module = re.search(r"\bansible-(?:[\w.]+\.)?(swarm_\w+)", caller)
@@ -117,26 +145,30 @@ def find_proxy_passwords(host: Host) -> Iterator[str]:
 @DUTIES.add(
     "0.9",
     AFTER,
-    "This container of Compose writes to the data of a task. The task will wait while such a copy of it runs or would "
-    "start at boot. Remove the container if `swarm status` names it.",
+    "This container writes to the data of a task, and may be a copy of it. The task's next start will wait while a "
+    "copy runs or would start at boot. Remove the container if `swarm status` names it.",
 )
-def find_compose_copies(host: Host) -> Iterator[str]:
-    of_tasks = {folder for task in filter(_is_task, host.containers) for folder in _list_written_folders(task)}
-    for container in host.containers:
-        is_of_compose = PROJECT_LABEL in (container.get("Labels") or {}) and not _is_task(container)
-        if is_of_compose and of_tasks & _list_written_folders(container):
-            yield f"{container['Names'][0].lstrip('/')} on {host.name}"
+def find_copies_of_tasks(host: Host) -> Iterator[str]:
+    for container in (it for it in host.containers if not _is_task(it)):
+        is_of_compose = PROJECT_LABEL in (container.get("Labels") or {})
+        for task in filter(_is_task, host.containers):
+            has_its_image = container["ImageID"] == task["ImageID"] or _name_image(container) == _name_image(task)
+            if (is_of_compose or has_its_image) and _list_written_folders(task) & _list_written_folders(container):
+                yield f"{container['Names'][0].lstrip('/')} on {host.name}"
 
 
 @DUTIES.add(
     "0.9",
     AFTER,
-    "This engine has `log-driver: local`, whose logs the cluster cannot keep. Run `swarm restart`, because only new "
-    "tasks get `json-file`.",
+    "This service's tasks have the engine's `log-driver: local`, whose logs the cluster cannot keep. Only new tasks "
+    "get `json-file`: run `swarm restart` in its project, or `swarm docker service update --force SERVICE`.",
 )
 def find_local_log_drivers(host: Host) -> Iterator[str]:
-    if host.info.get("LoggingDriver") == "local" and any(map(_is_task, host.containers)):
-        yield host.name
+    tasks = filter(_is_task, host.containers) if host.info.get("LoggingDriver") == "local" else ()
+    for task in (it for it in tasks if it["State"] == "running"):
+        details = host.engine.find(f"/containers/{task['Id']}/json") or {}
+        if ((details.get("HostConfig") or {}).get("LogConfig") or {}).get("Type") == "local":
+            yield task["Labels"][SERVICE_LABEL]
 
 
 @DUTIES.add(

@@ -34,6 +34,11 @@ options:
       - The host's value of C(swarm_agent_tools). If omitted, that variable is not checked.
     type: list
     elements: str
+  agent_home:
+    description:
+      - Directory that holds the installed agent versions.
+    type: path
+    default: /opt/swarm-agent
   engine_socket:
     description:
       - The socket of the host's engine.
@@ -78,7 +83,7 @@ duties:
 import socket
 from typing import Any
 
-from ..module_utils import cluster_duties, host_duties
+from ..module_utils import agent_python, cluster_duties, host_duties
 from ..module_utils.duties import list_later_releases, parse_release
 from ..module_utils.hostfacts import ENGINE_SOCKET
 from ..module_utils.info_module import read_or_fail
@@ -91,6 +96,7 @@ ARGUMENTS = {
     "of": {"type": "str", "choices": ["cluster", "host"], "default": "cluster"},
     "since": {"type": "str"},
     "tools": {"type": "list", "elements": "str"},
+    "agent_home": {"type": "path", "default": agent_python.HOME},
     "engine_socket": {"type": "path", "default": ENGINE_SOCKET},
     "engine_config": {"type": "path", "default": "/etc/docker/daemon.json"},
 }
@@ -105,7 +111,9 @@ def check_cluster(cluster: cluster_duties.Cluster, since: str) -> dict[str, Any]
 def check_host(params: dict[str, Any], since: str) -> dict[str, Any]:
     """Return the result for `of: host`."""
     engine = Client(params["engine_socket"], params["timeout"])
-    host = host_duties.Host(socket.gethostname(), engine, params["engine_config"], params["tools"])
+    host = host_duties.Host(
+        socket.gethostname(), engine, params["engine_config"], params["tools"], params["agent_home"]
+    )
     duties = host_duties.DUTIES.find_duties(host, list_later_releases(since))
     for duty in duties:
         duty["unknown"] = duty["unknown"] and f"{host.name}: {duty['unknown']}"

@@ -86,10 +86,10 @@ nodes:
   returned: success
   sample: 3
 problems:
-  description: Problems that remained at the timeout.
+  description: Problems that remained at the timeout. In check mode, those for which a real run would wait.
   type: list
   elements: str
-  returned: failure
+  returned: if there are any
   sample: [node host2 is down, "service web has 2 of 3 tasks running"]
 """
 
@@ -119,6 +119,7 @@ def main():
         count, found = check_health(client, module.params)
         if found and count and module.check_mode:  # without a cluster, an earlier task creates it
             module.warn(f"the real run fails here unless the cluster recovers: {'; '.join(found)}")
+            module.exit_json(changed=False, nodes=count, problems=found)
         if not found or module.check_mode:
             module.exit_json(changed=False, nodes=count)
     module.fail_json(msg=f"the cluster is not healthy after {timeout} s: {'; '.join(found)}", problems=found)

@@ -179,6 +179,7 @@ def linked(*options):
 
 TASK = container({"com.docker.swarm.task.id": "t", "com.docker.swarm.service.name": "shop_db"})
 OF_COMPOSE = {"com.docker.compose.project": "shop"}
+PLAIN_COPY = container({}, name="/copy", image="db:2")
 POOLS = {"DefaultAddressPools": [{"Base": "10.9.0.0/16"}]}
 LOGGED = "Jan 02 10:00:00 one python3[81]: ansible-swarm.cluster.{} Invoked with {} socket=/run/swarm-agent/docker.sock"
 HOSTS = {
@@ -206,7 +207,7 @@ HOSTS = {
     ),
     "copies_of_tasks": (
         ["copy on one", "shop-db-1 on one"],
-        {"engine": Engine(containers=[TASK, container(OF_COMPOSE, image="a"), container({}, "/data", "/copy", "db:2")])},
+        {"engine": Engine(containers=[TASK, container(OF_COMPOSE, image="a"), PLAIN_COPY])},
         {"engine": Engine(containers=[TASK, container(OF_COMPOSE, "/other"), container({}, image="backup:1")])},
     ),
     "local_log_drivers": (

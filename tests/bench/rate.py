@@ -21,9 +21,14 @@ _LENGTH = re.compile(rb"content-length: *(\d+)", re.IGNORECASE)
 
 
 async def creates_per_second(socket: Path, prefix: str, clients: int, total: int) -> tuple[float, list[str]]:
-    """Creates `total` services with replicas 0. Returns the rate and the names."""
+    """Creates `total` services with replicas 0. Returns the rate and the names.
+
+    The image has a digest, as the docker CLI sends it. For a plain tag, the agent would ask its engine each time."""
     names = [f"{prefix}-{number}" for number in range(total)]
-    waiting = [_request("POST", "/services/create", spec(name, 0)) for name in reversed(names)]
+    specs = [spec(name, 0) for name in reversed(names)]
+    for service in specs:
+        service["TaskTemplate"]["ContainerSpec"]["Image"] += f"@sha256:{'0' * 64}"
+    waiting = [_request("POST", "/services/create", service) for service in specs]
     return await _rate(socket, clients, waiting, b"201"), names
 
 

@@ -190,6 +190,7 @@ Load average at the start of each round: {loads}. It includes the start of the h
 - A worker's idle memory is lowest in the first round. In later rounds, the same process has been a manager before.
 - Services restart without delay, update two tasks at a time with the default monitor, and use an image that stops at
   once.
+- The rates of creates use an image with a digest. All other services name only a tag.
 - A round has 15 short turns for names and traffic, and 3 for web requests.
 - The client is on one host and the servers are on another. Published ports are used at a third one. "Host to host" uses
   no cluster network. Swarm's VIPs and published ports need IPVS; `make bench-vm` compares them on virtual machines.

@@ -28,7 +28,8 @@ async def update(stage: Stage, record: Record, label: str) -> None:
 
     async def all_new() -> bool:
         found = await tasks(stage, "web")
-        return len(found) == 10 and all(t["Spec"]["ContainerSpec"]["Image"] == NEXT_IMAGE for t in found)
+        images = [task["Spec"]["ContainerSpec"]["Image"].partition("@")[0] for task in found]  # the agent may pin it
+        return images == [NEXT_IMAGE] * 10
 
     await until(all_new)
     record(f"{label}: all new RUNNING", now() - started)

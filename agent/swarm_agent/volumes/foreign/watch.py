@@ -38,6 +38,7 @@ from .starts import refuse_copy
 log = logging.getLogger(__name__)
 
 LASTING = 10.0  # seconds after which a writer that is no copy is reported; a short repair is no problem
+GATHER = 2.0  # seconds for which the events of plain containers wait for a look; a task's start checks for itself
 RECONNECT, RETRY = 1.0, 5.0  # seconds after the engine was gone, and after it has refused something
 _EVENTS = {"type": ["container"], "event": ["create", "start", "die", "destroy", "rename", "update"]}
 
@@ -60,6 +61,7 @@ class ForeignWatch:
         self._compose_services: set[str] = set()  # at the last look, by the names that they would have in a stack
         self._first_seen: dict[str, float] = {}  # by the id of a writer
         self._wake = asyncio.Event()
+        self._wakes_at = 0.0
 
     def wake(self) -> None:
         self._wake.set()
@@ -85,12 +87,22 @@ class ForeignWatch:
             matters = labels.get(SERVICE_NAME) in known | self._compose_services
         elif RESERVED_FOR in labels:
             matters = action in ("destroy", "rename")  # a stopped one keeps its name
-        else:
+        elif PROJECT in labels:
             matters = True
-            if PROJECT in labels and action in ("create", "start") and self.list_managed():
+            if action in ("create", "start") and self.list_managed():
                 await self._check_newcomer(container_id)
+        else:
+            matters = False
+            self._wake_later()
         if matters:
             self.wake()
+
+    def _wake_later(self) -> None:
+        """Let one look follow many events. Each look lists all containers, which slows an engine that starts many."""
+        loop = asyncio.get_running_loop()
+        if loop.time() >= self._wakes_at:
+            self._wakes_at = loop.time() + GATHER
+            loop.call_at(self._wakes_at, self.wake)
 
     async def _check_newcomer(self, container_id: str) -> None:
         managed = self.list_managed()

@@ -182,7 +182,6 @@ Load average at the start of each round: {loads}. It includes the start of the h
 
 - In a turn, one system runs a case and then the other, in alternating order. The same client drives both through the
   Engine API. Each run waits until the machine is at rest. The other system's cluster is idle meanwhile.
-- The ratios of the rows "by the engines alone" show the noise, because both sides do the same work.
 - Times run from just before the request or the failure until the API shows the result. The client asks every 20 ms,
   and every 200 ms about 100 services.
 - This project's agent runs beside the engine, Swarm inside it. So the idle figures of `agent` come on top of an

@@ -192,7 +192,9 @@ def test_preflight_notices_a_lock_of_another_program(tmp_path, monkeypatch):
     assert packages.lock_warning() == ""
 
 
-def test_check_mode_finds_a_new_version_and_leaves_the_hosts_lists(module, tmp_path):
+@pytest.mark.parametrize("lists", ["state/lists", "missing"])
+def test_check_mode_finds_a_new_version_and_leaves_the_hosts_lists(module, tmp_path, monkeypatch, lists):
+    monkeypatch.setattr(packages, "APT_LISTS", str(tmp_path / lists))
     module.check_mode, module.tmpdir = True, str(tmp_path / "private")
     assert plan(module) == {"engine-for-tests": "1.2"}
     assert [path.name for path in (tmp_path / "state/lists").iterdir()] == ["partial"]

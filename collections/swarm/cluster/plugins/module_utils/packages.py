@@ -30,6 +30,7 @@ PROGRAMS = {
     "apt": {"ip": "iproute2", "iptables": "iptables", "modprobe": "kmod", "apparmor_parser": "apparmor"},
     "dnf": {"ip": "iproute", "iptables": "iptables", "modprobe": "kmod"},
 }
+APT_LISTS = "/var/lib/apt/lists"
 LOCK_SECONDS = 300  # cloud-init and apt-daily hold apt's locks for minutes on a first boot
 LOCK_PAUSE = 2
 LOCK_FILES = ("/var/lib/dpkg/lock-frontend", "/var/lib/apt/lists/lock")
@@ -128,7 +129,10 @@ class Packages:
         if self.manager != "apt":
             return
         lists = os.path.join(folder, "lists")
-        shutil.copytree("/var/lib/apt/lists", lists, ignore=shutil.ignore_patterns("lock", "partial"), symlinks=True)
+        os.makedirs(lists)
+        if os.path.isdir(APT_LISTS):  # a minimal image may have none
+            others = shutil.ignore_patterns("lock", "partial")
+            shutil.copytree(APT_LISTS, lists, ignore=others, symlinks=True, dirs_exist_ok=True)
         self._apt_options = ["--option", f"Dir::State::lists={lists}", "--option", f"Dir::Cache={folder}"]
 
     def refresh(self, optional=False):

@@ -46,6 +46,7 @@ class RecordedEngine:
     anonymous_answer: tuple | None = None  # if it differs
     delay: float = 0
     credentials: list = field(default_factory=list)  # of each question to the registry
+    inspections: int = 0
 
     def hold(self, engine, way, name=""):
         self.engine = engine
@@ -64,6 +65,7 @@ class RecordedEngine:
         if request.path == "/images/json":
             return 200, [self.listed] if self.listed else []
         if request.path.startswith("/images/"):
+            self.inspections += 1
             return (200, self.inspected) if self.inspected else read_error("28.5-classic", "inspect a missing image")
         return 200, [] if request.path == "/networks" else {}
 

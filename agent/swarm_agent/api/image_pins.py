@@ -110,9 +110,10 @@ async def _choose_pin(context: LocalContext, task: TaskSpec, stored: Service | N
         is_forced = task.force_update != before.force_update and not context.request.has_all_fields
         return await _notice_new_build(context, reference, is_forced=is_forced) if is_unchanged else _ChosenPin()
     is_pinned = bool(digest_in(before.container.image))
-    if not is_pinned and not await _has_build(context, reference):
+    own = await _find_own(context, reference)
+    if not is_pinned and not await _has_build(context, reference, own):
         return _ChosenPin()
-    answer = await _resolve(context, reference, stored)
+    answer = await _resolve(context, reference, stored, own)
     if answer.status != 200:
         return _keep_pin(task, stored, message_of(answer.body))
     resolved = read_json(answer.body)
@@ -123,7 +124,15 @@ async def _choose_pin(context: LocalContext, task: TaskSpec, stored: Service | N
     return _ChosenPin(resolved.get("Descriptor", {}).get("digest", "")) if is_pinned or is_build else _ChosenPin()
 
 
-async def _resolve(context: LocalContext, reference: str, stored: Service | None) -> Response:
+async def _find_own(context: LocalContext, reference: str) -> ImageInfo | None:
+    """Return this host's image, if the cluster shares its images."""
+    if not locations.is_sharing(context.node.manager().store.view()):
+        return None
+    async with asyncio.timeout(ASK_TIMEOUT):
+        return await images.find_own(context, reference)
+
+
+async def _resolve(context: LocalContext, reference: str, stored: Service | None, own: ImageInfo | None) -> Response:
     """Ask what a tag means, with the login that the hosts would pull it with. A key has only its own login."""
     login = context.request.headers.get(_LOGIN, "")
     is_same_registry = stored is not None and registry_host(images.image_of(stored.spec)) == registry_host(reference)
@@ -132,7 +141,7 @@ async def _resolve(context: LocalContext, reference: str, stored: Service | None
     path, headers = f"/distribution/{reference}/json", {_LOGIN: login} if login else {}
     request = Request(method="GET", path=path, headers=headers, version=context.request.version)
     async with asyncio.timeout(REGISTRY_TIMEOUT + 2 * ASK_TIMEOUT):
-        return await images.distribution(replace(context, request=request, term=reference), REGISTRY_TIMEOUT)
+        return await images.distribution(replace(context, request=request, term=reference), REGISTRY_TIMEOUT, own)
 
 
 def _keep_pin(task: TaskSpec, stored: Service | None, reason: str) -> _ChosenPin:
@@ -145,13 +154,11 @@ def _keep_pin(task: TaskSpec, stored: Service | None, reason: str) -> _ChosenPin
     return _ChosenPin(digest, warning)
 
 
-async def _has_build(context: LocalContext, reference: str) -> bool:
+async def _has_build(context: LocalContext, reference: str, own: ImageInfo | None) -> bool:
     """Return whether a manager's image of this tag may be a local build, and can serve all hosts."""
     view = context.node.manager().store.view()
     if not locations.is_sharing(view):
         return False
-    async with asyncio.timeout(ASK_TIMEOUT):
-        own = await images.find_own(context, reference)
     copy = own or await images.find_on_managers(context, reference)
     if not isinstance(copy, ImageInfo):
         return False

@@ -84,13 +84,16 @@ class PushRequest(Object, frozen=True):
     start: bool = always(bool)
 
 
-async def distribution(context: LocalContext, seconds: float = REGISTRY_TIMEOUT) -> Response:
+async def distribution(
+    context: LocalContext, seconds: float = REGISTRY_TIMEOUT, own: ImageInfo | None = None
+) -> Response:
     """Return the registry's response. If it fails, an image of that name on this host or another manager may stand in
-    (images/origins.py). With `local`, only such an image counts. The registry has `seconds`. Raises NotFound."""
+    (images/origins.py). With `local`, only such an image counts. The registry has `seconds`. `own` is this host's
+    image, if the caller has just found it: a busy engine answers slowly. Raises NotFound."""
     if digest_in(context.term) or not locations.is_sharing(context.node.manager().store.view()):
         return await look_up(context)
     reference = image_reference(context.term)
-    own = await find_own(context, reference)
+    own = own or await find_own(context, reference)
     if context.request.flag("local"):
         copy = own or await find_on_managers(context, reference)
         if isinstance(copy, str):

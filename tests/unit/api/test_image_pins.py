@@ -94,6 +94,13 @@ async def test_a_copy_does_not_pin_a_tag_that_the_hosts_may_pull(door, engine, k
     assert await read_image(door) == PRIVATE
 
 
+async def test_a_create_inspects_the_managers_build_once(door, engine):
+    give_copy(engine, BARE, "containerd")
+    engine.answer = DOWN
+    await create(door, BARE)
+    assert (await read_image(door), engine.inspections) == (f"{BARE}@{ID}", 1)
+
+
 async def test_an_image_id_is_not_pinned(door, engine):
     give_copy(engine, BARE, "built")
     engine.answer = DENIED

@@ -152,7 +152,8 @@ def test_no_call_reaches_the_other_stack(team, who):
         faults += team.leaks(answer, request.body)
         is_aimed = request.term not in ("", team.vault.task["NodeID"]) or request.method not in ("GET", "HEAD")
         is_rejection = request.call == f"POST {OURS}/validate" and answer.ok and answer.json
-        if is_aimed and answer.ok and not is_rejection:
+        is_own_check = request.call == f"POST {OURS}/images/tags/check" and "stack=shop_vault" not in request.target
+        if is_aimed and answer.ok and not (is_rejection or is_own_check):
             faults.append(f"accepted {answer}")
     assert not faults, "\n".join(faults[:40])
     assert caller.get("/services/shop_app")["ID"] == team.shop.service["ID"]

@@ -49,10 +49,9 @@ def test_the_tutorial_works_as_written(lab, reader):
 
 
 @pytest.mark.timeout(1800 + 60 * MINUTES)
-def test_faults_lose_no_record_and_fail_only_the_requests_that_they_hit(lab, reader, capsys):
+def test_faults_lose_no_record_and_fail_only_the_requests_that_they_hit(lab, reader):
     seed, excuses, done = story.seed(), [], Counter()
-    with capsys.disabled():
-        print(f"\nThe faults have SEED={seed}")
+    print(f"\nThe faults have SEED={seed}", flush=True)
     with story.under_load(lab, reader, random.Random(seed)) as faults:
         writers, begun = faults.writers, time.time()
         for fault in faults.sequence():

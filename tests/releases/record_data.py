@@ -13,6 +13,7 @@ import json
 import subprocess
 import sys
 import tempfile
+import time
 from pathlib import Path
 
 from tests.support import s3
@@ -47,7 +48,11 @@ LEDGER = """service create --name ledger --mount src=ledger,dst=/data --constrai
     --label swarm.volumes=managed --label swarm.http.host=ledger.test --label swarm.backup.password=password
     --label swarm.backup.repository=/var/backups/recorded --label swarm.backup.keep=3
     alpine sh -c 'echo kept > /data/file; exec httpd -f'"""
-VOLUMES = "volumes/ledger swarm-volumes swarm-logs"  # below the engine's data root
+BROKER = """service create --name broker_queue --mount src=broker_data,dst=/data --constraint node.role==manager
+    --label com.docker.stack.namespace=broker --label swarm.task.compose=true --label swarm.volumes=managed
+    --container-label com.docker.stack.namespace=broker --stop-signal KILL
+    alpine sh -c 'hostname > /data/name; exec sleep 1d'"""
+VOLUMES = "volumes/ledger volumes/broker_data swarm-volumes swarm-logs"  # below the engine's data root
 
 
 def archive_of(commit, python):
@@ -225,6 +230,36 @@ def add_proof(manager):
         manager.exec(f"{verify} ledger", timeout=240)
 
 
+def add_default_backups(manager):
+    """Releases before 0.10 lack the call."""
+    call(manager, "POST", "default-backups", {"Password": "a password for the defaults", "Zone": "Europe/Berlin"})
+
+
+def add_tag_check(manager):
+    """A tag whose registry does not answer. Releases before 0.10 lack the calls."""
+    image = f"localhost:9/app:1@sha256:{'1' * 64}"
+    manager.docker(f"service create -d --name pinned --no-resolve-image --replicas 0 {image}")
+    if call(manager, "POST", "images/tags/daily?on=1"):
+        call(manager, "POST", "images/tags/check")
+
+
+def add_data_notes(manager):
+    """A service on a volume that Compose has created. From 0.10 on, its host notes the task's names with the data.
+
+    The host keeps a file of its own only for the host name of an earlier container.
+    """
+    manager.engine("volume create --label com.docker.compose.project=broker broker_data")
+    former = {"Service": "queue", "Slot": 1, "Hostname": "0123456789ab", "Sources": ["broker_data"]}
+    call(manager, "POST", "host-names", [former])
+    manager.docker(BROKER, timeout=120)
+
+
+def await_usage(manager):
+    """The hosts save their figures once a minute. Releases before 0.10 lack the call."""
+    if call(manager, "GET", "usage"):
+        time.sleep(65)
+
+
 def add_offsite_copy(manager, stack):
     """A copy on an S3 server that runs until `stack` closes. Releases before 0.7 lack the command."""
     offsite = f"{program('swarmctl')} offsite"
@@ -265,10 +300,14 @@ def record(commit, lab):
         add_variable(manager)
         add_variable_expiry(manager)
         add_access_key(manager)
+        add_default_backups(manager)
+        add_tag_check(manager)
+        add_data_notes(manager)
         add_receiver(manager)
         add_state_backup(manager)
         add_proof(manager)
         add_offsite_copy(manager, stack)
+        await_usage(manager)
         key = manager.docker("swarm unlock-key -q").out
         shown = eventually(lambda: backup(manager), timeout=120)
         (folder / "cluster.snapshot").write_bytes(path_on(manager, f"{HOME}/backup").read_bytes())
@@ -277,7 +316,8 @@ def record(commit, lab):
             state = [str(folder / f"{name}.tar.gz"), "-C", str(path_on(host, STATE))]
             run(["tar", "--exclude=./images/spares", "-czf", *state, "."])  # spares hold other people's programs
             volumes = [str(folder / f"{name}-volumes.tar.gz"), "-C", str(path_on(host, "/var/lib/docker"))]
-            run(["tar", "--ignore-failed-read", "-czf", *volumes, *VOLUMES.split()])
+            options = ["--ignore-failed-read", "--xattrs", "--xattrs-include=trusted.*"]
+            run(["tar", *options, "-czf", *volumes, *VOLUMES.split()])
         facts = {"unlock_key": key, "passphrase": PASSPHRASE, "api": shown}
         (folder / "record.json").write_text(json.dumps(facts, indent=1) + "\n")
 
@@ -293,7 +333,7 @@ def main():
         lab.host("host2").engine("rm --force plain", check=False)
         for name in ("host1", "host2"):
             lab.host(name).docker("swarm leave --force", check=False, timeout=120)
-            lab.host(name).engine("volume rm --force ledger", check=False)
+            lab.host(name).engine("volume rm --force ledger broker_data", check=False)
             lab.host(name).exec("rm -rf /var/lib/docker/swarm-volumes /var/backups/recorded")
 
 

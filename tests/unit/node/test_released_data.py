@@ -7,6 +7,7 @@ here without the agent's structs.
 import json
 import random
 import tarfile
+from datetime import datetime
 from pathlib import Path
 
 import msgspec
@@ -18,12 +19,13 @@ from swarm_agent.logs.host import HostLogs
 from swarm_agent.manager.control import levels
 from swarm_agent.model.base import encode, encode_stored
 from swarm_agent.model.kinds import BY_NAME, KINDS
-from swarm_agent.model.levels import CURRENT, V0_5, V0_7, V0_8
+from swarm_agent.model.levels import CURRENT, V0_5, V0_7, V0_8, V0_10
 from swarm_agent.model.objects import Cluster, Config, Node, Secret, Service
 from swarm_agent.model.requests import RestoreRequest
 from swarm_agent.model.routing.route_messages import RouteTable
 from swarm_agent.model.session import Welcome
 from swarm_agent.model.stack.logs import LogQuery
+from swarm_agent.model.stack.usage import HOUR, SubjectKind, UsageSubject, choose_window
 from swarm_agent.model.volume.volume_messages import Marker, MarkerState
 from swarm_agent.model.volume.volumes import Volume
 from swarm_agent.node import state_backup
@@ -33,7 +35,10 @@ from swarm_agent.raft.files import OsFiles
 from swarm_agent.router.sealed import SealedFile
 from swarm_agent.store import archive
 from swarm_agent.store.store import Store
+from swarm_agent.usage.history import UsageHistory
+from swarm_agent.volumes.foreign.name_notes import read_notes
 from swarm_agent.volumes.store import VolumeStore
+from swarm_agent.worker.data_notes import DataNotes, DataPlace
 from swarm_agent.worker.statefile import StateFile
 from swarm_agent.worker.worker import STATE_FILE
 from tests.support.waiting import until
@@ -41,8 +46,18 @@ from tests.unit.node.test_backup import Nowhere
 from tests.unit.ports import free_port
 
 DATA = Path(__file__).parents[2] / "releases" / "data"
-LEVELS = {"c8b5bad": 1, "9ae54e9f": 2, "48b48c0c": 3, "40ce28c5": 4, "a465de93": 5, "edc0a447": 6, "8e5018ff": 7}
+LEVELS = {
+    "c8b5bad": 1,
+    "9ae54e9f": 2,
+    "48b48c0c": 3,
+    "40ce28c5": 4,
+    "a465de93": 5,
+    "edc0a447": 6,
+    "8e5018ff": 7,
+    "905a88bf": 8,
+}
 WITH_VOLUMES = [name for name, level in LEVELS.items() if level >= V0_5]
+SINCE_0_10 = [name for name, level in LEVELS.items() if level >= V0_10]
 FIRST_KINDS = {"cluster", "node", "service", "task", "network", "secret", "config"}
 
 
@@ -101,7 +116,7 @@ def test_every_recorded_release_is_tested_and_has_every_kind(release):
     expected -= set() if LEVELS[release.name] >= V0_7 else {"offsite", "backup proof", "variable", "access key"}
     expected -= set() if LEVELS[release.name] >= V0_8 else {"end record", "log purge", "maintenance", "variable record"}
     expected -= set() if LEVELS[release.name] > V0_8 else {"preview", "preview setup", "variable expiry"}
-    expected -= {"default backups", "tag checks", "image tag"}  # of level 8
+    expected -= set() if LEVELS[release.name] >= V0_10 else {"default backups", "tag checks", "image tag"}
     assert expected <= {kind for kind, _ in release.objects} <= BY_NAME.keys()
 
 
@@ -154,7 +169,8 @@ def test_a_hosts_state_and_tasks_keep_all_fields(release, role):
 
 @pytest.mark.parametrize("release", WITH_VOLUMES, indirect=True)
 def test_a_volume_stays_open_on_its_owner_and_retired_on_its_former_host(release):
-    [volume] = state_backup.load(release.backup, release.secret).view.all(Volume)
+    volumes = state_backup.load(release.backup, release.secret).view.all(Volume)
+    [volume] = [it for it in volumes if it.name == "ledger"]
     owner, former = (VolumeStore(release.unpacked(f"{role}-volumes")) for role in ("manager", "worker"))
     assert owner.marker("ledger") == Marker(volume.id, volume.generation, MarkerState.OPEN)
     assert owner.is_tagged("ledger", owner.marker("ledger"))
@@ -188,6 +204,35 @@ async def test_a_host_finds_the_kept_log_of_a_removed_service(release):
     _sources, *entries = [json.loads(line) for line in answer.splitlines() if line]
     written = [str(number) for number in range(1, 501)] if LEVELS[release.name] >= V0_8 else []
     assert [entry["Text"] for entry in entries] == written
+
+
+@pytest.mark.parametrize("release", SINCE_0_10, indirect=True)
+def test_a_host_reads_the_history_of_its_usage(release):
+    ended = datetime.fromisoformat(max(one["UpdatedAt"] for one in release.facts["api"]))
+    now = int(ended.timestamp()) + HOUR
+    history = UsageHistory(release.folder("manager").usage / "history.db", wall=lambda: now)
+    series = {it.subject: it.steps for it in history.read(choose_window(now, 2 * HOUR, 120), now, lambda subject: True)}
+    for subject in UsageSubject(SubjectKind.HOST), UsageSubject(SubjectKind.SERVICE, "broker", "broker_queue"):
+        assert series[subject] and all(totals.seconds and totals.used for _number, totals in series[subject])
+
+
+@pytest.mark.parametrize("kept_by", ["host", "volume"])
+@pytest.mark.parametrize("release", SINCE_0_10, indirect=True)
+async def test_a_task_finds_its_host_name_with_its_data(release, kept_by, tmp_path, monkeypatch):
+    data = VolumeStore(release.unpacked("manager-volumes")).data("broker_data")
+    if kept_by == "volume":  # only root can set such an attribute
+        with tarfile.open(DATA / release.name / "manager-volumes.tar.gz") as tar:
+            headers = tar.getmember("volumes/broker_data/_data").pax_headers
+        monkeypatch.setattr("os.getxattr", lambda _path, name: headers[f"SCHILY.xattr.{name}"].encode())
+    notes = DataNotes(release.folder("manager").worker if kept_by == "host" else tmp_path / "another host")
+    [note] = await notes.read("queue.1", [DataPlace("broker_data", root=data)])
+    assert note.hostname == (data / "name").read_text().strip()
+
+
+@pytest.mark.parametrize("release", SINCE_0_10, indirect=True)
+def test_a_host_finds_the_names_that_it_withholds_from_compose(release):
+    notes = read_notes(VolumeStore(release.unpacked("manager-volumes")), copies=())
+    assert {it.volume: it.names for it in notes} == {"ledger": {}, "broker_data": {"broker-queue-1": "broker/queue"}}
 
 
 async def test_a_backup_is_restored_to_a_running_cluster(release, hosts):

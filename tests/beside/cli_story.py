@@ -73,7 +73,7 @@ networks: {gone: {external: true}}
 """,
     "old.yml": """
 version: "3.8"
-services: {web: {image: alpine, build: ., devices: ["/dev/null:/dev/null"]}}
+services: {web: {image: alpine, build: ., devices: ["/dev/null:/dev/null"], deploy: {replicas: 0}}}
 """,
 }
 FILES["less.yml"] = "\n".join(line for line in FILES["stack.yml"].splitlines() if not line.startswith("  worker"))

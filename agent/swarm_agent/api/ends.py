@@ -12,7 +12,7 @@ from swarm_agent.manager.ends.words import describe_task_end
 from swarm_agent.model.errors import BadRequest
 from swarm_agent.model.objects import Service, Task
 from swarm_agent.model.service.runs import stack_in
-from swarm_agent.model.times import SECOND, rfc3339
+from swarm_agent.model.times import SECOND
 
 from .context import Context
 from .message import Response, json_response
@@ -33,8 +33,8 @@ async def list_recent_kills(context: Context) -> Response:
     query = context.request.query
     if not re.fullmatch(r"[0-9]{1,8}(\.[0-9]+)?", seconds := query.get("seconds", "")):
         raise BadRequest("seconds must say how far to look back, such as 12.5")
-    since = rfc3339(time.time_ns() - int(float(seconds) * SECOND))
-    return json_response(list_kills(await context.store.read(), query.get("stack", ""), since))
+    since_ns = time.time_ns() - int(float(seconds) * SECOND)
+    return json_response(list_kills(await context.store.read(), query.get("stack", ""), since_ns))
 
 
 async def list_runs(context: Context) -> Response:

@@ -1,6 +1,7 @@
 """A command that has had a task killed says so: the commands against the agent's API."""
 
 import asyncio
+import time
 from unittest.mock import Mock
 
 import pytest
@@ -15,6 +16,7 @@ from swarm_client.deploy.deployment import Deployment
 from swarm_client.deploy.desired import Desired, Options
 from swarm_client.deploy.rollout.applying import Applier
 from swarm_client.deploy.stack_files import remove_stack
+from swarm_client.resources import kills
 from swarm_client.rules.findings import Consent
 
 from .test_history import shop  # noqa: F401
@@ -60,9 +62,21 @@ async def test_each_command_names_the_service_once(shop, monkeypatch, command):
     assert "killed" not in await shop.deploy(4)
 
 
-async def test_the_removal_of_a_stack_by_its_module_names_the_service(shop, monkeypatch):
+def delay_the_question_for_kills(monkeypatch, seconds):
+    get = Client.get
+
+    def get_late(client, path, **query):
+        time.sleep(seconds if path == kills.PATH else 0)
+        return get(client, path, **query)
+
+    monkeypatch.setattr(Client, "get", get_late)
+
+
+@pytest.mark.parametrize("latency", [0, 0.3])
+async def test_the_removal_of_a_stack_by_its_module_names_the_service(shop, monkeypatch, latency):
     await shop.deploy(1)
     stop_a_task_with_the_next_change(shop, monkeypatch)
+    delay_the_question_for_kills(monkeypatch, latency)
     nothing = Desired("shop", stack_file=True)
     removal = Deployment(Client(str(shop.door.path)), nothing, Options(prune=True), Consent(), Mock())
     await asyncio.to_thread(remove_stack, removal)

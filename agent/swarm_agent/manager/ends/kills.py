@@ -8,7 +8,7 @@ from swarm_agent.model.service.ends import EndFacts, EndRecord, Kill, RecentKill
 from swarm_agent.model.service.runs import stack_in
 from swarm_agent.model.specs import STOP_GRACE_PERIOD
 from swarm_agent.model.states import TaskState
-from swarm_agent.model.times import SECOND
+from swarm_agent.model.times import SECOND, rfc3339
 from swarm_agent.store.view import Reader
 
 from .causes import collect_facts, find_cause
@@ -16,19 +16,23 @@ from .records import name_host
 from .words import advise
 
 
-def list_kills(view: Reader, stack: str, since: str) -> RecentKills:
-    """Return the kills of a stack, or with "" of all services, that the leader has learnt of since that time."""
+def list_kills(view: Reader, stack: str, since_ns: int) -> RecentKills:
+    """Return the kills of a stack, or with "" of all services, that the leader has learnt of since that time.
+
+    A task that was told to stop shortly before that time counts as stopping too, because its kill is still to come.
+    The client's own first change may lie there: the time is late by as long as its question has travelled."""
+    since, stopping_since = rfc3339(since_ns), rfc3339(since_ns - STOP_GRACE_PERIOD)
     records = view.find(EndRecord, stack=stack) if stack else view.all(EndRecord)
     late = [it for it in records if _was_late(it.facts) and it.updated_at >= since]
     kills = [_describe(it.service, it.host, it.facts) for it in late]
     stopping = 0
     for task in view.all(Task):
-        if not task.stop_cause or task.updated_at < since or stack not in ("", stack_in(task.service_labels)):
+        if not task.stop_cause or stack not in ("", stack_in(task.service_labels)):
             continue
-        cause = find_cause(task)
+        stopping += task.updated_at >= stopping_since and _ends_soon(view, task)
+        cause = find_cause(task) if task.updated_at >= since else None
         if cause is not None and _was_late(facts := collect_facts(task, cause)) and not task.is_recorded:
             kills.append(_describe(task.service_name, name_host(view, task.node_id), facts))
-        stopping += _ends_soon(view, task)
     return RecentKills(kills=kills, stopping=stopping)
 
 

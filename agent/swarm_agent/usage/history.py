@@ -115,6 +115,8 @@ class UsageHistory:
         with self._file_lock:
             try:
                 self._path.parent.mkdir(mode=0o700, exist_ok=True)
+                with contextlib.suppress(FileExistsError):
+                    self._path.touch(mode=0o600, exist_ok=False)  # SQLite would let everybody read it
                 with contextlib.closing(sqlite3.connect(self._path)) as database:
                     pragmas = f"PRAGMA page_size = {PAGE}; PRAGMA max_page_count = {self._budget // PAGE};"
                     database.executescript(f"{pragmas} PRAGMA temp_store = MEMORY; {_SCHEMA}")

@@ -1,5 +1,6 @@
 """The history on a host's disk: its budget, and what reboots, wrong clocks and damage do to it."""
 
+import os
 import sqlite3
 
 import pytest
@@ -119,3 +120,13 @@ def test_the_growth_of_a_disk_is_that_of_a_usual_day(host, days, size_at, growth
     host.run(days * DAY, lambda now: {DISK: hold(round(size_at((now - began) / DAY) * MIB))}, HOUR)
     found = estimate_growth(host.history, host.now).get(DISK.name)
     assert found is None if growth is None else found / MIB == pytest.approx(growth, abs=5)
+
+
+def test_only_the_owner_can_read_the_file(host):
+    before = os.umask(0o022)
+    try:
+        host.run(MINUTE, {WEB: hold(MIB)})
+        host.history.save()
+    finally:
+        os.umask(before)
+    assert host.path.stat().st_mode & 0o777 == 0o600

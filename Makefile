@@ -15,7 +15,7 @@ MINUTES ?= 30
 CHURN_MINUTES ?= 60
 BEFORE ?= HEAD~1
 FUZZ_SECONDS ?= 120
-UV     := 0.13.15
+UV     := 0.14.1
 INVENTORY = inventories/lab$(if $(LAB_NAME),-$(LAB_NAME)).yml
 PYTEST := $(BIN)/pytest -q
 # Each process that needs hosts makes a lab of its own, and takes whole files, because their tests share a cluster.

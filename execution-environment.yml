@@ -6,7 +6,7 @@ images:
     name: fedora:43
 dependencies:
   ansible_core:
-    package_pip: ansible-core==2.22.0
+    package_pip: ansible-core==2.22.1
   ansible_runner:
     package_pip: ansible-runner==2.4.3
   system: [openssh-clients]

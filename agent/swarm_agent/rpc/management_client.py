@@ -14,7 +14,7 @@ import ssl
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from functools import partial
-from typing import Any
+from typing import Any, cast
 
 import aiohttp
 import msgspec
@@ -190,7 +190,6 @@ async def open_websocket(
 ) -> aiohttp.ClientWebSocketResponse:
     """Open a WebSocket to a manager within `seconds`. `options` are aiohttp's. Raises one of WEBSOCKET_ERRORS."""
     http, url = aiohttp.ClientSession(), f"wss://{remote}{path}"
-    socket: aiohttp.ClientWebSocketResponse
     try:
         async with asyncio.timeout(seconds):
             socket = await http.ws_connect(url, ssl=context, server_hostname=tls.MANAGER_NAME, **options)
@@ -198,7 +197,7 @@ async def open_websocket(
         await http.close()
         raise
     http.detach()  # its only connection now belongs to the WebSocket
-    return socket
+    return cast(aiohttp.ClientWebSocketResponse, socket)
 
 
 async def call(

@@ -82,7 +82,7 @@ class Tree:
                 if not stat.S_ISREG(mode):
                     return f"{mode & 0o777:o}:{FOLDER}" if stat.S_ISDIR(mode) else ""
                 with _opened(name, parent) as file:
-                    return f"{mode & 0o777:o}:f{hashlib.file_digest(file, 'sha256').hexdigest()[:32]}"  # type: ignore[arg-type]
+                    return f"{mode & 0o777:o}:f{hashlib.file_digest(file, 'sha256').hexdigest()[:32]}"  # type: ignore[call-overload]
         except OSError as error:
             if error.errno in _ABSENT:
                 return ""

@@ -49,7 +49,7 @@ def config(session: Session, options: argparse.Namespace, output: Output) -> Non
     for name in (it for it in options.services if it not in services):
         raise ClientError(f"the project has no service {name} in its active profiles; it has {', '.join(services)}")
     services = {name: services[name] for name in options.services or services}
-    document = {"name": "", **project.document.to_plain()} | {"name": project.name}
+    document: Json = {"name": "", **project.document.to_plain()} | {"name": project.name}
     document["services"] = {name: _without_empty(node.to_plain()) for name, node in services.items()}
     for arguments in (it.get("build", {}).get("args") or {} for it in document["services"].values()):
         arguments.update({key: project.request.variables.get(key) for key, text in arguments.items() if text is None})

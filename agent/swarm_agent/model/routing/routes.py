@@ -310,7 +310,8 @@ def _values(labels: Mapping[str, str], prefix: str, readers: Readers) -> dict[st
 def _routes(name: str, values: dict[str, Any], listeners: dict[tuple[int, str], str]) -> Iterator[DeclaredRoute]:
     """The route, and one for the names that redirect to it."""
     hosts, path, headers = values["hosts"], values.get("path", ""), tuple(sorted(values["headers"].items()))
-    fields = {field: values[field] for field in RouteRules.__struct_fields__ if field in values} | {"headers": headers}
+    fields = {field: values[field] for field in RouteRules.__struct_fields__ if field in values}
+    fields["headers"] = headers
     target = values.get("port", 0), values.get("protocol", "http")
     listener = listeners.setdefault(target, name)
     yield DeclaredRoute(hosts, path, *target, listener, RouteRules(**fields), values["own_guards"])

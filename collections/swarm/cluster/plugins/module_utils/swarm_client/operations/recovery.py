@@ -134,7 +134,7 @@ class Recovery:
             names = ", ".join(node["hostname"] for node in listed.values() if not is_lost(node))
             advice = f"To remove a running host without data loss, use {Action.REMOVE_HOST()}."
             raise ClientError(f"{names} is not down, so nothing was changed. {advice}")
-        removed = {
+        removed: dict[str, Json] = {
             it["NodeID"]: {"id": it["NodeID"], "hostname": it["Hostname"], "role": "", "labels": {}}
             for it in volumes.list_managed_volumes(self._client)
         }

@@ -65,6 +65,9 @@ def await_copies(
     client: Client, timeout: float, is_busy: Callable[[ImageSafety], bool] = is_under_way, **query: str
 ) -> list[ImageSafety]:
     """Return the needed images that no registry has, as soon as none is busy or at the timeout."""
-    return poll_until(
-        lambda: client.get(f"{PATH}/copies", **query), lambda found: not any(map(is_busy, found)), timeout
-    )
+
+    def list_copies() -> list[ImageSafety]:
+        copies: list[ImageSafety] = client.get(f"{PATH}/copies", **query)
+        return copies
+
+    return poll_until(list_copies, lambda found: not any(map(is_busy, found)), timeout)

@@ -59,7 +59,8 @@ def review_route_moves(wanted: Needs | None, state: State, plan: Plan) -> None:
 def warn_of_lost_names(state: State, plan: Plan) -> None:
     """Warn about each host name that no service has after the plan. The site check judges only routes that stay."""
     before = {it["Spec"]["Name"]: it["Spec"] for it in state.all_services}
-    after = before | {name: {} for name in plan.removed_services} | {it.name: it.spec for it in plan.services.values()}
+    kept = {name: spec for name, spec in before.items() if name not in plan.removed_services}
+    after = kept | {it.name: it.spec for it in plan.services.values()}
     old, new = ({host for spec in specs.values() for host, _path in _read_claims(spec)} for specs in (before, after))
     for host in sorted(old - new):
         plan.warn(UNROUTED, host, f"https://{host} is no longer served, because no service keeps a route for it")

@@ -166,5 +166,19 @@ def test_a_trial_boot_without_output_times_out(tmp_path: Path, monkeypatch: pyte
     assert vm_image.boots(vm_image.VmImage(tmp_path), vm_image.HARDWARE, 30)
 
 
+@pytest.mark.parametrize(("flag", "expected"), [("vmx", "kvm"), ("svm", "kvm"), ("hypervisor", "tcg")])
+def test_only_a_processor_with_virtualisation_gets_a_trial_boot(tmp_path, monkeypatch, flag, expected):
+    processors, device, qemu = tmp_path / "cpuinfo", tmp_path / "kvm", tmp_path / "qemu"
+    processors.write_text(f"flags\t\t: fpu {flag} sse2\n")
+    device.touch()
+    qemu.write_text(f"#!/bin/sh\ntouch {tmp_path}/tried\necho 'Linux version 6.1'\nexec sleep 600\n")
+    qemu.chmod(0o755)
+    monkeypatch.setattr(vm_image, "_PROCESSORS", processors)
+    monkeypatch.setattr(vm_image, "_KVM", device)
+    monkeypatch.setattr(vm_image, "QEMU", str(qemu))
+    assert vm_image.accelerator(vm_image.VmImage(tmp_path)).name == expected
+    assert (tmp_path / "tried").exists() == (expected == "kvm")
+
+
 def test_an_emulated_kernel_avoids_cmpxchg16b() -> None:
     assert " clearcpuid=cx16 " in line()

@@ -4,9 +4,10 @@ mmdebstrap builds a root file system, and mke2fs writes it to a disk image witho
 initial RAM disk are separate files, so that QEMU boots them directly, without a boot loader or firmware menu. Each VM's
 disk is an overlay of the shared image. As for container hosts, a hash of the inputs names the cache folder.
 
-This module also chooses the accelerator, because the check needs this kernel. It uses hardware virtualisation if a
-trial boot prints its first line within seconds, and emulation otherwise. Checking for /dev/kvm is not enough. On a
-machine that is itself virtual, the device may open while every guest hangs before its first instruction.
+This module also chooses the accelerator, because the check needs this kernel. It uses hardware virtualisation if
+the processor has it and a trial boot prints its first line within seconds, and emulation otherwise. Checking for
+/dev/kvm is not enough. On a machine that is itself virtual, the device may open while every guest hangs before its
+first instruction.
 """
 
 from __future__ import annotations
@@ -28,6 +29,8 @@ QEMU = "qemu-system-x86_64"
 _DISK = "8G"
 _TRIAL_SECONDS = 6
 _KVM = Path("/dev/kvm")
+_PROCESSORS = Path("/proc/cpuinfo")
+_VIRTUALISATION_FLAGS = frozenset({"vmx", "svm"})  # Intel's and AMD's
 
 
 @dataclass(frozen=True, slots=True)
@@ -115,9 +118,15 @@ def accelerator(image: VmImage) -> Accelerator:
     known = note.read_text().split() if note.exists() else []
     if known[:1] == [boot]:
         return HARDWARE if known[1] == HARDWARE.name else EMULATION
-    chosen = HARDWARE if os.access(_KVM, os.R_OK | os.W_OK) and boots(image, HARDWARE, _TRIAL_SECONDS) else EMULATION
+    chosen = HARDWARE if _offers_kvm() and boots(image, HARDWARE, _TRIAL_SECONDS) else EMULATION
     note.write_text(f"{boot} {chosen.name}\n")
     return chosen
+
+
+def _offers_kvm() -> bool:
+    """Whether the processor has hardware virtualisation, and this user may use it."""
+    has_flag = not _VIRTUALISATION_FLAGS.isdisjoint(_PROCESSORS.read_text().split())
+    return has_flag and os.access(_KVM, os.R_OK | os.W_OK)
 
 
 def boots(image: VmImage, accelerator: Accelerator, seconds: float) -> bool:

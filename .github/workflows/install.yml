@@ -66,7 +66,7 @@ jobs:
       - uses: actions/checkout@v4
       - uses: actions/setup-python@v5
         with:
-          python-version: "3.13"
+          python-version: "3.15"
       # The runner has compilers, and a user may have none. So each dependency must come as a wheel.
       - name: Install the command
         run: |

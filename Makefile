@@ -31,6 +31,8 @@ AS_ROOT := $(if $(filter 0,$(shell id -u)),,@echo 'Left out, because it needs ro
 
 # The tests start thousands of Python processes. Without cached bytecode, each one compiles its sources again.
 unexport PYTHONDONTWRITEBYTECODE
+# Make exports the variables of its command line. In the tests, this one would override a Compose project's own variable.
+unexport PART
 
 help:
 	@awk -F ':.*## ' '/^##@ / { print "\n" substr($$0, 5) } /^[a-z-]+:.*## / { printf "  %-20s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)

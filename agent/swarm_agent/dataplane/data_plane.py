@@ -212,8 +212,8 @@ class DataPlane:
         gossip.on_change(self._refresh)
         for row in self._rows.values():
             gossip.publish(ENDPOINTS, row.task_id, encode_row(row))
-        gossip.baseline()
-        self._refresh()
+        self._refresh()  # publishes the peer rows
+        gossip.baseline()  # other hosts drop each row of the previous process that was not published before this
         self.paths.start(gossip, network.last_round, self._state.data_path)
         self._started.set()
         self._on_data_path()  # the WireGuard key is known now

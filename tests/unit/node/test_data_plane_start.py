@@ -8,9 +8,11 @@ import socket
 from msgspec.structs import replace
 
 from swarm_agent.dataplane.data_plane import DataPlane
+from swarm_agent.gossip.messages import Record
+from swarm_agent.gossip.tables import RowLog
 from swarm_agent.identity.settings import Settings
 from swarm_agent.identity.state import SavedState
-from swarm_agent.model.network.rows import ENDPOINTS, EndpointRow
+from swarm_agent.model.network.rows import ENDPOINTS, PEERS, AddressRow, EndpointRow, PeerRow
 from swarm_agent.model.objects import Node
 from swarm_agent.model.session import ManagerPeer, Welcome
 from swarm_agent.network.plan.state import KernelState
@@ -123,3 +125,22 @@ async def test_gossip_starts_with_the_seeds_of_the_latest_welcome(tmp_path, monk
     seeds = plane.parts.gossip.core.sync.seeds
     await plane.stop(leave=False)
     assert seeds == (("127.0.0.1", 2),)
+
+
+async def test_other_hosts_keep_every_row_while_those_of_a_restarted_agent_arrive_one_by_one(tmp_path, monkeypatch):
+    replica, seen = RowLog("n1"), []
+    for epoch in (1, 2):
+        plane = plane_at(free_port(), tmp_path, monkeypatch, NoKernel())
+        await plane.activate(
+            EndpointRow("t1", "s1", "web", 1, "c1", (AddressRow("net", "10.57.1.5", "02:42:0a:39:01:05"),))
+        )
+        plane.welcome(replace(welcome(), peers=[PeerRow("net", "10.57.1.2", "02:42:0a:39:01:02")]))
+        await plane._started.wait()
+        changes = plane.parts.gossip.core.rows.own.delta_since(0, 0).rows
+        await plane.stop(leave=False)
+        replica.switch(epoch)
+        seen.clear()
+        for change in changes:
+            replica.merge_record(Record("n1", epoch, change.seq, change.table, change.key, change.value, ()))
+            seen.append(tuple(row.key for table in (ENDPOINTS, PEERS) for row in replica.rows(table)))
+    assert set(seen) == {("t1", "net")}

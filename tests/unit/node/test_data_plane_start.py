@@ -127,7 +127,7 @@ async def test_gossip_starts_with_the_seeds_of_the_latest_welcome(tmp_path, monk
     assert seeds == (("127.0.0.1", 2),)
 
 
-async def test_other_hosts_keep_every_row_while_those_of_a_restarted_agent_arrive_one_by_one(tmp_path, monkeypatch):
+async def test_other_hosts_keep_the_endpoint_and_peer_rows_of_a_restarted_agent(tmp_path, monkeypatch):
     replica, seen = RowLog("n1"), []
     for epoch in (1, 2):
         plane = plane_at(free_port(), tmp_path, monkeypatch, NoKernel())

@@ -152,7 +152,7 @@ ROWS = (
     ),
     ("A/system/shutdown.py A/daemon.py P/*/engine_changes.py P/*/own_files.py P/*/agent_units.py", "shutdown"),
     ("L/transport/manager.py L/*/failover.py L/deploy/*/takeover.py", "lost_manager"),
-    ("L/transport/* P/inventory/*", "ssh_ways"),
+    ("L/transport/* L/memory_files.py P/inventory/*", "ssh_ways"),
     ("A/dataplane/ssh_ports.py A/network/plan/held_ports.py P/module_utils/joining_ports.py", "joining_ports"),
     ("S/hosts/* L/*/clusters.py", "one_command"),
     ("S/hosts/replacing.py S/hosts/host_keys.py playbooks/replace_* playbooks/find_lost_*", "lost_cluster"),

@@ -21,6 +21,7 @@ from swarm_agent.model.backup.backup_labels import KEYS, SFTP
 from swarm_agent.model.backup.backup_messages import Access
 from swarm_agent.model.errors import refusing
 from swarm_agent.volumes import programs
+from swarm_client.memory_files import create_memory_file
 
 from .errors import BackupError
 
@@ -110,8 +111,7 @@ def kill_with_ssh(pid: int) -> None:
 
 def _in_memory(files: contextlib.ExitStack, content: bytes) -> str:
     """The path of a file in memory. It names this process, because ssh closes the descriptors that it inherits."""
-    file = files.enter_context(os.fdopen(os.memfd_create("backup"), "wb"))
-    os.fchmod(file.fileno(), 0o600)
+    file = files.enter_context(os.fdopen(create_memory_file("backup"), "wb"))
     file.write(content)
     file.flush()
     return f"/proc/{os.getpid()}/fd/{file.fileno()}"

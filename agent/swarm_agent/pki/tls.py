@@ -13,6 +13,8 @@ import ssl
 from asyncio import sslproto
 from dataclasses import replace
 
+from swarm_client.memory_files import create_memory_file
+
 from .authority import ROLE_UNITS
 from .files import NodeCertificate
 
@@ -82,7 +84,7 @@ def external_context(certificate: NodeCertificate, root_pem: str) -> ssl.SSLCont
 
 
 def _load(context: ssl.SSLContext, certificate: NodeCertificate) -> None:
-    descriptor = os.memfd_create("node-certificate")
+    descriptor = create_memory_file("node-certificate")
     try:
         os.write(descriptor, certificate.cert.encode() + b"\n" + certificate.key.encode())
         context.load_cert_chain(f"/proc/self/fd/{descriptor}")

@@ -21,6 +21,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import BinaryIO
 
+from swarm_client.memory_files import create_memory_file
+
 from . import programs, rsync, scan
 from .errors import VolumeError
 from .programs import Outcome
@@ -135,7 +137,7 @@ def _runs(small: BinaryIO, large: BinaryIO) -> Iterator[Run]:
 
 def _scratch() -> BinaryIO:
     """A file in memory, because the disk may be full."""
-    return os.fdopen(os.memfd_create("volume"), "r+b", buffering=0)
+    return os.fdopen(create_memory_file("volume"), "r+b", buffering=0)
 
 
 def _checked(outcome: Outcome, *, final: bool) -> Outcome:

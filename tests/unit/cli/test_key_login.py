@@ -100,10 +100,11 @@ def test_a_bad_key_is_refused_and_not_shown(
 
 
 JOB = """
-import contextlib, os, sys
+import contextlib, sys
+from swarm_client import memory_files
 from swarm_client.transport.identity import prepare_ssh_options
 if sys.argv[2] == "macOS":
-    del os.memfd_create
+    memory_files._libc = object()
 print(prepare_ssh_options(sys.argv[1], contextlib.ExitStack())[1], flush=True)
 input()
 """

@@ -21,6 +21,7 @@ from .swarm_client.api.errors import ApiError, ClientError, Unreachable
 from .swarm_client.api.objects import inspect_node, list_nodes
 from .swarm_client.api.reading import Access
 from .swarm_client.api.schema import OffsiteHealth
+from .swarm_client.memory_files import create_memory_file
 from .swarm_client.operations import offsite, restore_plan
 from .swarm_client.operations.restore_plan import LABEL, PAUSED, RESUMED, Progress
 from .swarm_client.resources import volumes
@@ -34,8 +35,7 @@ from .swarm_client.rules.remedies import DISASTERS_PAGE, advise_verb
 @contextlib.contextmanager
 def _in_memory(content: bytes) -> Iterator[str]:
     """The path of a file that root's other processes can open, and that is on no disk."""
-    with os.fdopen(os.memfd_create("restore"), "w+b") as file:
-        os.fchmod(file.fileno(), 0o600)
+    with os.fdopen(create_memory_file("restore"), "w+b") as file:
         file.write(content)
         file.flush()
         yield f"/proc/{os.getpid()}/fd/{file.fileno()}"

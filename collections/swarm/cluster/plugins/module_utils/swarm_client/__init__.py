@@ -1,7 +1,7 @@
 """The client library of the cluster. The command `swarm`, `swarmctl` and the Ansible modules all call it.
 
 Only the names in `__all__` are promised (docs/how-to/python.md). They load on first use: Ansible sends a host every
-file that a module imports, and the agent needs only `rules`.
+file that a module imports, and the agent needs only `rules` and `memory_files`.
 """
 
 from __future__ import annotations

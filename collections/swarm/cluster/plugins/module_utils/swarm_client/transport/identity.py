@@ -16,6 +16,7 @@ import subprocess
 from pathlib import Path
 
 from ..api.errors import ClientError, convert_error
+from ..memory_files import create_memory_file
 
 KEY, KNOWN_HOSTS = "SWARM_SSH_KEY", "SWARM_KNOWN_HOSTS"
 _OPENSSH = b"openssh-key-v1\0"  # the cipher's name follows; see PROTOCOL.key of OpenSSH
@@ -43,10 +44,9 @@ def prepare_ssh_options(folder: str, stack: contextlib.ExitStack) -> list[str]:
 
 def _create_in_memory(stack: contextlib.ExitStack) -> Path | None:
     """Return the path of a new private file in memory, or None if ssh could not open one."""
-    with contextlib.suppress(AttributeError, OSError):
-        descriptor = os.memfd_create("key")
+    with contextlib.suppress(OSError):
+        descriptor = create_memory_file("key")
         stack.callback(os.close, descriptor)
-        os.fchmod(descriptor, 0o600)
         path = Path("/proc", os.readlink("/proc/self"), "fd", str(descriptor))
         path.read_bytes()
         if path.parent.stat().st_uid == os.geteuid():  # root owns it after a change of the user

@@ -38,5 +38,5 @@ def test_a_worker_loads_only_these_libraries_and_nothing_that_only_managers_run(
     )
     packages = {name.partition(".")[0] for name in loaded} - {"_missing_stdlib_info"}  # of Debian's Python 3.15
     assert packages - sys.stdlib_module_names - {"swarm_agent", "swarm_client"} <= LIBRARIES
-    assert {name.split(".")[1] for name in loaded if name.startswith("swarm_client.")} == {"rules"}
+    assert {name.split(".")[1] for name in loaded if name.startswith("swarm_client.")} == {"rules", "memory_files"}
     assert not loaded & FOR_MANAGERS

@@ -21,6 +21,13 @@ from tests.unit.node.whole_node import init_request
 ROOT = Path(__file__).parents[3]
 RELEASE = "9ae54e9f"
 TOO_OLD = "the agent is too old for this cluster"
+START = """
+import os
+from swarm_agent.daemon import main
+from swarm_client.memory_files import create_memory_file
+vars(os).setdefault("memfd_create", create_memory_file)  # the release needs it, and conda's Python lacks it
+main()
+"""
 
 
 @pytest.fixture(scope="module")
@@ -39,7 +46,7 @@ async def old_agent(sources, host):
     paths = {"state_dir": "state", "run_dir": "run", "socket": "a.sock", "engine_socket": "no.sock"}
     (host / "agent.toml").write_text("".join(f'{name} = "{host / path}"\n' for name, path in paths.items()))
     process = await asyncio.create_subprocess_exec(
-        *(sys.executable, "-c", "from swarm_agent.daemon import main; main()", "--config", host / "agent.toml"),
+        *(sys.executable, "-c", START, "--config", host / "agent.toml"),
         cwd=sources,
         env={**os.environ, "PYTHONPATH": str(sources)},
         stderr=subprocess.PIPE,

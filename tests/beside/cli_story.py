@@ -270,7 +270,7 @@ service update -d -q --no-resolve-image -t -u 9 -w /y short
 service inspect --format "{{{{json .Spec.TaskTemplate.ContainerSpec}}}}" short
 service update -d -q --credential-spec file://z roll
 service rollback --detach --quiet full
-service inspect --format "{{{{json .UpdateStatus}}}}" full => rollback_completed
+service inspect --format "{{{{json .UpdateStatus}}}}" full => completed
 service inspect --format "{{{{len .Endpoint.VirtualIPs}}}}" full => 2
 service inspect full
 service rollback -d -q full

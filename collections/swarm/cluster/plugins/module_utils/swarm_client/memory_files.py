@@ -14,7 +14,10 @@ _libc = ctypes.CDLL(None, use_errno=True)
 
 
 def create_memory_file(name: str) -> int:
-    """Return the descriptor of a new file that only its owner can open. Raises OSError, also on other systems."""
+    """Return the descriptor of a new file that only its owner can open. The caller must close it.
+
+    Raises OSError if the kernel refuses, or if the system has no such files, as on macOS.
+    """
     if not hasattr(_libc, "memfd_create"):
         raise OSError(errno.ENOSYS, "this system has no files in memory (memfd_create)")
     descriptor: int = _libc.memfd_create(name.encode(), _MFD_CLOEXEC)

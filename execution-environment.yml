@@ -12,8 +12,8 @@ dependencies:
   system: [openssh-clients]
   galaxy:
     collections:
-      - name: collection/swarm-cluster-0.10.0.tar.gz
+      - name: collection/swarm-cluster-0.11.0-dev0.tar.gz
         type: file
 additional_build_files:
-  - src: dist/swarm-cluster-0.10.0.tar.gz
+  - src: dist/swarm-cluster-0.11.0-dev0.tar.gz
     dest: collection

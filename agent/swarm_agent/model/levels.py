@@ -30,6 +30,7 @@ lowers it. Whatever an older agent would drop or misread is used only from its l
 | | | the aftermath of a failed release; answer checks during a disturbed site |
 | | | the reasons of waits as fields |
 | | | the usage history; default backups; the checks of tags; the failed images of deployments |
+| 9 | 0.11 | safe defaults |
 """
 
 from __future__ import annotations
@@ -39,9 +40,9 @@ import msgspec
 from .base import api_name
 from .objects import Node
 
-V0_3, V0_4, V0_5, V0_6, V0_7, V0_8, V0_9, V0_10 = 1, 2, 3, 4, 5, 6, 7, 8
+V0_3, V0_4, V0_5, V0_6, V0_7, V0_8, V0_9, V0_10, V0_11 = 1, 2, 3, 4, 5, 6, 7, 8, 9
 
-CURRENT = 8
+CURRENT = 9
 """This agent's level. The collection reads this line from an agent's archive, so it must stay a plain number."""
 
 UPGRADE = "upgrade this host with `swarm upgrade` or the playbook swarm.cluster.upgrade"

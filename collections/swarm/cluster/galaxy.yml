@@ -1,7 +1,7 @@
 ---
 namespace: swarm
 name: cluster
-version: 0.10.0  # repeats agent/swarm_agent/__init__.py
+version: 0.11.0-dev0  # repeats agent/swarm_agent/__init__.py
 readme: README.md
 authors:
   - swarm.cluster contributors

@@ -183,6 +183,7 @@ def test_a_manager_stops_at_an_entry_of_a_newer_agent_and_applies_no_part_of_it(
 async def test_a_snapshot_above_this_agents_level_is_refused():
     store = memory_store()
     await store.update(lambda tx: tx.create(FeatureLevel(id=FeatureLevel.ID, level=CURRENT)))
-    newer = [part.replace(b'"Level":%d' % CURRENT, b'"Level":%d' % (CURRENT + 1)) for part in store.snapshot()]
+    bodies = [part[4:].replace(b'"Level":%d' % CURRENT, b'"Level":%d' % (CURRENT + 1)) for part in store.snapshot()]
+    newer = [len(body).to_bytes(4, "big") + body for body in bodies]
     with pytest.raises(SnapshotError, match=rf"level {CURRENT + 1}.*`swarm upgrade`"):
         store.load(newer)

@@ -4,7 +4,8 @@ The agent's model/levels.py says what each level adds. Most features need their 
 agent answers alone needs it only there (api/levels.py).
 """
 
-RELEASES = {1: "0.3", 2: "0.4", 3: "0.5", 4: "0.6", 5: "0.7", 6: "0.8", 7: "0.9", 8: "0.10"}  # the first of each level
+# The first release of each level.
+RELEASES = {1: "0.3", 2: "0.4", 3: "0.5", 4: "0.6", 5: "0.7", 6: "0.8", 7: "0.9", 8: "0.10", 9: "0.11"}
 
 ANY = 1
 
@@ -30,3 +31,5 @@ IPV6_PORTS = PRIVATE_FILES = ISOLATED_PREVIEWS = ORIGINAL_READS = USAGE = 8
 DEFAULT_BACKUPS = TAG_CHECKS = 8
 DATA_NOTES = 8  # hosts keep host names and unfinished initialisations with the data
 ANONYMOUS_RETRY = 8  # hosts pull without a login that the registry refuses
+
+SAFE_DEFAULTS = 9

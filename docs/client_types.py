@@ -47,7 +47,7 @@ ROOTS = {
     "model.service.explanation": "Explanation RebalanceAnswer",
     "model.stack.access": "Caller ManagerLogin",
     "model.stack.deployments": "Beginning Deployment Ending KeptService",
-    "model.stack.previews": "PreviewRequest PreviewSetupInfo",
+    "model.stack.previews": "PreviewLoginInfo PreviewRequest PreviewSetupInfo",
     "model.stack.site_checks": "SiteQuestion SiteResult",
     "model.stack.usage": "UsageReport",
     "model.stack.variables": "Variable",

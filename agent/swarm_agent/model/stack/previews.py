@@ -6,8 +6,13 @@
     DELETE /swarm-agent/v1/previews/STACK
     POST   /swarm-agent/v1/preview-setups/PROJECT?dry-run      PreviewSettings
     DELETE /swarm-agent/v1/preview-setups/PROJECT?dry-run
+    GET    /swarm-agent/v1/preview-setups/PROJECT/login        PreviewLoginInfo; no other answer has the password
+    POST   /swarm-agent/v1/preview-setups/PROJECT/login        PreviewLoginInfo, with a new password
 
 Only a `Preview` record makes a stack a preview. No label and no name does.
+
+A seed means isolation and a login, unless the settings say otherwise. Each preview records what it began with, so its
+data stays protected when the set-up loses its seed, and a new seed does not interrupt a preview without data.
 """
 
 from __future__ import annotations
@@ -29,7 +34,16 @@ class PreviewSettings(Object, frozen=True):
     memory: int = always(int)  # bytes for each service
     certificates: int = always(int)  # new names in a week
     allow: list[str] = always(list)  # as in a Grant
-    isolated: bool = False  # previews have only internal networks; from level 8 on
+    isolated: bool | None = None  # only internal networks; None: with a seed. True needs level 8, and False level 9.
+    login: bool | None = None  # all routes ask for the set-up's login; None: with a seed. From level 9 on.
+
+
+class PreviewLogin(Object, frozen=True):
+    """`secret` is the password, under a name that `repr` hides. Routers get only its hash."""
+
+    user: str
+    secret: str
+    hashed: str
 
 
 class PreviewSetup(Stored, frozen=True):
@@ -39,6 +53,7 @@ class PreviewSetup(Stored, frozen=True):
 
     settings: PreviewSettings = always(PreviewSettings)
     certified: dict[str, str] = {}  # when each name of the last week was counted against `certificates`
+    login: PreviewLogin | None = None  # from level 9 on
 
 
 class SeedCopy(Object, frozen=True):
@@ -66,6 +81,14 @@ class Preview(Stored, frozen=True):
     copies: dict[str, SeedCopy] = {}  # by its own volume
     is_seeded: bool = False  # until then, it gets no empty volume; from then on, nothing is restored
     is_removed: bool = False  # the record stays until all hosts have deleted their parts
+    began_isolated: bool = False  # from level 9 on, like the next one
+    began_with_login: bool = False
+
+    def is_isolated(self, settings: PreviewSettings) -> bool:
+        return self.began_isolated if settings.isolated is None else settings.isolated
+
+    def has_login(self, settings: PreviewSettings) -> bool:
+        return self.began_with_login if settings.login is None else settings.login
 
     @property
     def expires_at(self) -> str:
@@ -91,6 +114,8 @@ class PreviewInfo(TypedDict, total=False):
     Seed: str
     IsSeeded: bool
     Seeded: dict[str, str]  # the time of each volume's backup
+    IsIsolated: bool
+    HasLogin: bool
     IsRemoved: bool
     WaitsFor: dict[str, str]  # "up" or "down", by host
     Health: str  # only in a list, like the next one
@@ -107,4 +132,10 @@ class PreviewSetupInfo(TypedDict, total=False):
     Warnings: list[str]
     Settings: PreviewSettings
     OriginalHosts: dict[str, str]
-    SeedQueues: list[str]
+    IsIsolated: bool  # of a new preview, like the next one
+    HasLogin: bool
+
+
+class PreviewLoginInfo(TypedDict):
+    User: str
+    Password: str

@@ -1061,8 +1061,10 @@ class PreviewInfo(TypedDict, total=False):
     Branch: str
     Errors: dict[str, str]
     ExpiresAt: str
+    HasLogin: bool
     Health: str
     Host: str
+    IsIsolated: bool
     IsRemoved: bool
     IsSeeded: bool
     Problem: str
@@ -1072,6 +1074,11 @@ class PreviewInfo(TypedDict, total=False):
     Stack: str
     URLs: list[str]
     WaitsFor: dict[str, str]
+
+
+class PreviewLoginInfo(TypedDict, total=False):
+    Password: str
+    User: str
 
 
 class PreviewRequest(TypedDict, total=False):
@@ -1090,14 +1097,16 @@ class PreviewSettings(TypedDict, total=False):
     Certificates: int
     Allow: list[str]
     Isolated: bool
+    Login: bool
 
 
 class PreviewSetupInfo(TypedDict, total=False):
+    HasLogin: bool
+    IsIsolated: bool
     Keys: list[str]
     OriginalHosts: dict[str, str]
     Previews: list[PreviewInfo]
     Project: str
-    SeedQueues: list[str]
     Settings: PreviewSettings
     Warnings: list[str]
 

@@ -171,14 +171,11 @@ class FileStore:
             )
         return mounts
 
-    def give(self, task_id: str, files: Sequence[PlannedFile], owners: Sequence[tuple[int, int] | None]) -> None:
-        """Give each written file that is for its reader to its owner. Without one, let everybody read it."""
+    def give(self, task_id: str, files: Sequence[PlannedFile], owners: Sequence[tuple[int, int]]) -> None:
+        """Give each written file that is for its reader to its owner."""
         for number, (file, owner) in enumerate(zip(files, owners, strict=True)):
-            path = self.root / task_id / str(number)
-            if file.is_for_reader and owner is not None:
-                os.chown(path, *owner)
-            elif file.is_for_reader:
-                path.chmod(0o555 if file.mode & 0o100 else 0o444)
+            if file.is_for_reader:
+                os.chown(self.root / task_id / str(number), *owner)
 
     def label(self, task_id: str, label: str) -> None:
         """Give a task's files the SELinux label of its container. As in Swarm, a failure is only logged, because a

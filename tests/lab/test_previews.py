@@ -4,6 +4,7 @@ One preview is removed, and the other expires while the host with its data is of
 docs/how-to/previews.md. The tests continue one story.
 """
 
+import base64
 import json
 import re
 import shlex
@@ -70,17 +71,19 @@ def story(lab, tmp_path_factory):
         ci = user.project(first, shutil.copytree(folder, home / "branch"))
         ci.variables |= {"SWARM_HOST": ci.variables["DOCKER_HOST"], "DOCKER_HOST": f"unix://{engine.socket}"}
         ci.variables |= {"PREVIEW": "mr-1", "CI_MERGE_REQUEST_IID": "1", "RUNNER_TEMP": str(home)}
+        login = ci.type("swarm preview login notes")
         root = first.exec("swarmctl route ca").out
         with Writers([first], root, timeout=120, pause=1) as writers:
             yield SimpleNamespace(
                 admin=admin, ci=ci, writers=writers, root=root, before=take_stock(lab), home=home,
-                visit=lambda *request: visit(first, trust, *request),
+                visit=lambda *request, login=login: visit(first, trust, *request, login=login),
             )  # fmt: skip
 
 
-def visit(host, trust, url, note=None):
+def visit(host, trust, url, note=None, login=""):
+    headers = {"Authorization": f"Basic {base64.b64encode(login.encode()).decode()}"} if login else {}
     with closing(Connection(host, url.split("/")[2], trust)) as connection:
-        connection.request("POST" if note else "GET", "/", note)
+        connection.request("POST" if note else "GET", "/", note, headers)
         response = connection.getresponse()
         response.lines = response.read().decode().splitlines()
         return response
@@ -116,7 +119,8 @@ def test_a_branch_shows_its_own_code_and_the_seeds_rows(story):
     assert (route["URL"], page.lines) == ("https://mr-1.preview.test/", ["One", "- seeded row"])
     assert "noindex" in page.headers["X-Robots-Tag"]
     assert story.ci.type("swarm run --preview mr-1 web cat /run/secrets/db_password") == "of-staging"
-    assert find_reached(story, "mr-1") == ["own", "name", "neighbour", "production"]
+    assert find_reached(story, "mr-1") == ["own"]
+    assert [story.visit(route["URL"], login=login).status for login in ("", "preview:wrong")] == [401, 401]
     for stack in ("notes", "notes-staging"):
         assert f"not for {stack}" in story.ci.type(f"swarm -p {stack} ps", code=1)
 
@@ -160,11 +164,11 @@ def test_removal_and_expiry_leave_nothing_also_on_a_host_that_was_off(lab, story
     eventually(is_as_before, 240, 5)
 
 
-def test_an_isolated_preview_is_served_and_reaches_only_itself(story):
-    story.admin.type("swarm preview set notes --isolated --lifetime 1d")
-    story.ci.deploy("--preview", "shut")
-    assert story.visit("https://shut.preview.test/").lines == ["Two", "- seeded row"]
-    assert find_reached(story, "shut") == ["own"]
+def test_a_preview_without_isolation_and_login_serves_everybody_and_reaches_production(story):
+    story.admin.type("swarm preview set notes --no-isolated --no-login --lifetime 1d")
+    story.ci.deploy("--preview", "open")
+    assert story.visit("https://open.preview.test/", login="").lines == ["Two", "- seeded row"]
+    assert find_reached(story, "open") == ["own", "name", "neighbour", "production"]
     assert " healthy " in story.ci.type("swarm preview ls")
 
 

@@ -11,6 +11,7 @@ from swarm_agent.model import limits
 from swarm_agent.model.errors import Forbidden
 from swarm_agent.model.objects import Config, Network, Secret, Service
 from swarm_agent.model.routing import routes
+from swarm_agent.model.service.depends_on import STACK
 from swarm_agent.model.specs import ResourceRequirements, Resources, ServiceSpec
 from swarm_agent.model.stack.previews import Preview, PreviewSettings, PreviewSetup
 from swarm_agent.model.volume import volume_labels
@@ -67,6 +68,13 @@ def find_owner(view: Reader, obj: Service | Volume) -> Preview | None:
     return view.get(Preview, stack) if stack and stack_of(view, obj) == stack else None
 
 
+def find_login_setup(view: Reader, spec: ServiceSpec) -> PreviewSetup | None:
+    """Return the set-up whose login all routes of a service ask for, whatever its labels say."""
+    preview = view.get(Preview, spec.labels.get(STACK, ""))
+    setup = view.get(PreviewSetup, preview.project) if preview is not None else None
+    return setup if preview is not None and setup is not None and preview.has_login(setup.settings) else None
+
+
 def is_discarded(view: Reader, volume: Volume) -> bool:
     """Return whether the volume belongs to a preview that was removed."""
     preview = find_owner(view, volume)
@@ -96,7 +104,7 @@ def check_write(view: Reader, new: Declared, old: Declared | None = None) -> Non
                 raise Forbidden(f"the name {name} is reserved for the previews of {reserving.id}, which expire")
         return
     breaches = list(_check_object(view, preview, setup.settings, new, old))
-    if setup.settings.isolated:
+    if preview.is_isolated(setup.settings):
         breaches += _check_isolation(new)
     if isinstance(new, Service):
         breaches += _check_size(new.spec, max(setup.settings.memory, preview.memory))

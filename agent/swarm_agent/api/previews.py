@@ -10,11 +10,13 @@ from collections.abc import Callable
 
 from swarm_agent.access.calls import require_stack
 from swarm_agent.manager.predicates import node_is_lost
-from swarm_agent.manager.previews import opening, originals, removal, seeding, setups
+from swarm_agent.manager.previews import logins, opening, originals, removal, seeding, setups
 from swarm_agent.model.errors import Conflict, NotFound
 from swarm_agent.model.stack.previews import (
     Preview,
     PreviewInfo,
+    PreviewLogin,
+    PreviewLoginInfo,
     PreviewRequest,
     PreviewSettings,
     PreviewSetup,
@@ -49,13 +51,30 @@ async def store_setup(context: Context) -> Response:
         except Conflict as error:
             warnings.append(f"no preview can be created yet: {error}")
         keys = sorted(key.name for key in setups.list_keys(tx, context.term))
-        return {"Settings": settings, "Keys": keys, "Warnings": warnings, **_describe_originals(tx, setup)}
+        return {"Keys": keys, "Warnings": warnings, **_describe_settings(tx, setup)}
 
     return await _write(context, context.term, store)
 
 
 async def remove_setup(context: Context) -> Response:
     return await _write(context, context.term, lambda tx: setups.remove_setup(tx, context.term))
+
+
+async def show_login(context: Context) -> Response:
+    """A key that deploys previews can read their data anyway, and its pipeline may test them."""
+    if context.key is not None:
+        require_stack(context.key, name_set(context.term))
+    setup = setups.require_setup(await context.manager.store.read(), context.term)
+    return json_response(_describe_login(_require_login(setup)))
+
+
+async def renew_login(context: Context) -> Response:
+    def renew(tx: Tx) -> PreviewLoginInfo:
+        setup = setups.require_setup(tx, context.term)
+        _require_login(setup)
+        return _describe_login(_require_login(logins.renew_login(tx, setup)))
+
+    return await _write(context, context.term, renew)
 
 
 async def open_preview(context: Context) -> Response:
@@ -96,19 +115,34 @@ def _describe_setup(view: Reader, setup: PreviewSetup) -> PreviewSetupInfo:
     for preview in view.find(Preview, project=setup.id):
         health, problem = judge_health(view, preview, time.time_ns())
         previews.append(_describe_preview(view, preview) | {"Health": health, "Problem": problem})
-    return {"Project": setup.id, "Settings": setup.settings, "Previews": previews, **_describe_originals(view, setup)}
+    return {"Project": setup.id, "Previews": previews, **_describe_settings(view, setup)}
 
 
-def _describe_originals(view: Reader, setup: PreviewSetup) -> PreviewSetupInfo:
-    """A key learns these names too, so that its deployments can warn of them."""
+def _describe_settings(view: Reader, setup: PreviewSetup) -> PreviewSetupInfo:
+    """A key learns production's host names too, so that its deployments can warn of them."""
+    protection = setups.choose_protection(view, setup.settings)
     return {
+        "Settings": setup.settings,
         "OriginalHosts": originals.map_hosts(view, setup),
-        "SeedQueues": originals.list_queues(view, setup.settings.seed),
+        "IsIsolated": protection.is_isolated,
+        "HasLogin": protection.has_login,
     }
+
+
+def _require_login(setup: PreviewSetup) -> PreviewLogin:
+    if setup.login is None:
+        remedy = f"an administrator can run `swarm preview set {setup.id} --login`"
+        raise NotFound(f"the previews of {setup.id} have no login", remedy=remedy)
+    return setup.login
+
+
+def _describe_login(login: PreviewLogin) -> PreviewLoginInfo:
+    return {"User": login.user, "Password": login.secret}
 
 
 def _describe_preview(view: Reader, preview: Preview) -> PreviewInfo:
     holders = removal.list_holders(view, preview.id) if preview.is_removed else []
+    settings = setups.require_setup(view, preview.project).settings
     return {
         "Project": preview.project,
         "Branch": preview.branch,
@@ -119,6 +153,8 @@ def _describe_preview(view: Reader, preview: Preview) -> PreviewInfo:
         "Seed": preview.seed,
         "IsSeeded": preview.is_seeded,
         "Seeded": {name: copy.backup_time for name, copy in preview.copies.items()},
+        "IsIsolated": preview.is_isolated(settings),
+        "HasLogin": preview.has_login(settings),
         "IsRemoved": preview.is_removed,
         "WaitsFor": {node.display_name: "down" if node_is_lost(node) else "up" for node in holders},
     }

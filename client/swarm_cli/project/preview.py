@@ -10,10 +10,11 @@ from swarm_cli.questions import add_yes, ask_on_terminal
 from swarm_cli.session import Session
 from swarm_client.api import caller
 from swarm_client.api.errors import ClientError
-from swarm_client.api.schema import PreviewInfo, PreviewSettings
+from swarm_client.api.schema import PreviewInfo
 from swarm_client.api.waits import explain_wait
+from swarm_client.project.inputs import is_pipeline
 from swarm_client.resources import previews
-from swarm_client.resources.preview_setups import change_setup
+from swarm_client.resources.preview_setups import SetupChange, change_setup
 from swarm_client.rules import preview_names as names
 from swarm_client.rules.values import SECOND, format_duration, format_size
 
@@ -30,12 +31,13 @@ def add_commands(commands: Commands) -> None:
     seeds = setting.add_mutually_exclusive_group()
     seeds.add_argument("--seed", metavar="STACK", help="new previews start with this stack's newest backups")
     seeds.add_argument("--no-seed", dest="seed", action="store_const", const="", help="new previews start empty")
-    networks = setting.add_mutually_exclusive_group()
-    for flag, is_isolated, summary in (
-        ("--isolated", True, "previews reach neither production nor any other outside network; use it with real data"),
-        ("--no-isolated", False, "previews reach outside networks, as at first"),
+    for name, when_on, when_off in (
+        ("isolated", "previews reach neither production nor any other outside network", "they reach outside networks"),
+        ("login", "previews ask their visitors for a generated password", "they serve every visitor"),
     ):
-        networks.add_argument(flag, dest="isolated", action="store_const", const=is_isolated, help=summary)
+        switch, default = setting.add_mutually_exclusive_group(), "(at first: if they have a seed)"
+        switch.add_argument(f"--{name}", action="store_const", const=True, help=f"{when_on} {default}")
+        switch.add_argument(f"--no-{name}", dest=name, action="store_const", const=False, help=when_off)
     for name, value, summary in (
         ("limit", "NUMBER", "how many previews may exist"),
         ("lifetime", "DURATION", "how long a preview outlasts its last deployment"),
@@ -51,7 +53,9 @@ def add_commands(commands: Commands) -> None:
     removing.add_argument("name", metavar="BRANCH")
     add_yes(removing)
     add_timeout(removing, "the hosts")
-    for parser in (setting, add_verb(verbs, "off", turn_off, "remove a project's settings for previews")):
+    showing = add_verb(verbs, "login", show_login, "print the user and password that the previews ask for")
+    showing.add_argument("--renew", action="store_true", help="replace the password first")
+    for parser in (setting, showing, add_verb(verbs, "off", turn_off, "remove a project's settings for previews")):
         parser.add_argument("name", metavar="PROJECT", help="the project's name, as its files give it")
 
 
@@ -68,17 +72,23 @@ def set_up(session: Session, options: argparse.Namespace, output: Output) -> Non
     allow = [it for it in (*allowed, *options.allow) if it not in options.deny]
     change = change_setup(session.client, project, given | {"Allow": allow})
     output.heading(f"Previews of {project} on {session.manager}")
-    output.diff(f"  {name:14}{text}" for name, text in _describe_settings(project, change.settings).items())
+    described = _describe_settings(project, change)
+    if change.has_login and output.is_terminal and not is_pipeline():  # a runner may provide a terminal too
+        login = previews.read_login(session.client, project)
+        described["login"] = f"user {login['User']}, password {login['Password']}"
+    output.diff(f"  {name:14}{text}" for name, text in described.items())
     output.warn([*change.advice, *change.obstacles])
 
 
-def _describe_settings(project: str, settings: PreviewSettings) -> dict[str, str]:
+def _describe_settings(project: str, change: SetupChange) -> dict[str, str]:
+    settings = change.settings
     days, rest = divmod(settings["Lifetime"], _DAY)
     lifetime = format_duration(settings["Lifetime"] * SECOND) if rest else f"{days}d"
     return {
         "names": f"BRANCH.{settings['Domain']}",
         "seed": settings["Seed"] or "none; previews start without data",
-        "network": "isolated" if settings.get("Isolated") else "open to production and the internet",
+        "network": "isolated" if change.is_isolated else "open to production and the internet",
+        "login": f"swarm preview login {project}" if change.has_login else "none",
         "limit": str(settings["Limit"]),
         "lifetime": f"{lifetime} after the last deployment",
         "memory": f"{format_size(settings['Memory'])} for each service",
@@ -87,6 +97,17 @@ def _describe_settings(project: str, settings: PreviewSettings) -> dict[str, str
         "variables": f"swarm -p {names.name_set(project)} env set NAME",
         "access keys": f"swarm access add NAME --key FILE --role deploy --stack {names.name_set(project)}",
     }
+
+
+def show_login(session: Session, name: str, renew: bool, output: Output) -> None:
+    """Print the login of a project's previews as USER:PASSWORD. In a pipeline, pass it on without printing it.
+
+    curl --user "$(swarm preview login shop)" https://pr-42.preview.example.com/
+    """
+    if renew:
+        caller.require_administrator(session.client, "`swarm preview login --renew`")
+    login = previews.read_login(session.client, name, renew)
+    output.line(f"{login['User']}:{login['Password']}")
 
 
 def turn_off(session: Session, name: str, output: Output) -> None:

@@ -10,7 +10,6 @@ from msgspec.structs import replace
 
 import swarm_client
 from swarm_agent.manager.control import levels
-from swarm_agent.model.backup.backups import BackupState
 from swarm_agent.model.levels import V0_9
 from swarm_agent.model.objects import AnswerCheck, CheckState, Network, Service
 from swarm_agent.model.stack.deployments import Deployment, DeploymentResult
@@ -38,14 +37,9 @@ def read_settings(shop, project="shop"):
     return shop.door.store.view().get(PreviewSetup, project).settings
 
 
-async def add_volume(shop, name, is_backed_up=False):
-    def create(tx):
-        labels = {STACK: name.partition("_")[0]}
-        tx.create(Volume(id=name, name=name, node_id=NODE_ID, hostname="host1", labels=labels))
-        if is_backed_up:
-            tx.create(BackupState(id=name))
-
-    await shop.door.store.update(create)
+async def add_volume(shop, name):
+    volume = Volume(id=name, name=name, node_id=NODE_ID, hostname="host1", labels={STACK: name.partition("_")[0]})
+    await shop.door.store.update(lambda tx: tx.create(volume))
 
 
 async def commit(shop, *lines):
@@ -102,7 +96,7 @@ async def test_isolation_needs_level_8(shop, monkeypatch):
 
 
 async def test_the_module_and_python_isolate_with_check_mode(shop, module):
-    for check, changed, isolated in ((True, True, False), (False, True, True), (True, False, True)):
+    for check, changed, isolated in ((True, True, None), (False, True, True), (True, False, True)):
         result = await module("swarm_preview", check=check, project="shop", domain="preview.test", isolated=True)
         assert (result["changed"], read_settings(shop).isolated) == (changed, isolated)
 
@@ -173,33 +167,22 @@ async def test_productions_name_gives_a_warning_wherever_the_preview_gets_it(sho
     }
 
 
-async def test_a_seed_gets_the_advice_to_isolate_and_its_queue_a_warning(shop):
-    queue = {"image": "docker.io/library/redis:7", "volumes": ["a:/data"]}
-    shop.write(1, {"queue": queue, "cache": queue | {"volumes": ["b:/data"]}})
-    await shop("-p staging deploy")
-    await add_volume(shop, "staging_a", is_backed_up=True)
-    await add_volume(shop, "staging_b")
-    told = await shop("preview set shop --seed staging")
-    assert "--isolated" in told and re.findall(r"volume (\w+) may hold a queue", told) == ["staging_a"]
-    assert "queue" not in await shop("preview set shop --isolated")
-
-
-@pytest.mark.parametrize("flag", ["--no-isolated", "--isolated"])
-async def test_a_seeded_preview_warns_of_its_queue_its_mail_server_and_wordpress(shop, ci, monkeypatch, flag):
+async def test_a_seeded_wordpress_gets_the_previews_address_after_its_own_code(shop, ci, monkeypatch):
     monkeypatch.setattr("swarm_agent.manager.previews.seeding.choose_backups", lambda *_: [])
-    environment = {"SMTP_HOST": "smtp.example.net", "MAIL_HOST": "queue", "EMAIL_URL": "${OWN}"}
-    queue = {"queue": {"image": "valkey/valkey", "volumes": ["a:/data"]}}
-    shop.write(1, queue, image="wordpress:6")
-    await shop("-p staging deploy")
-    await add_volume(shop, "staging_a", is_backed_up=True)
-    await shop(f"preview set shop --seed staging {flag}")
-    await shop("-p shop-previews env set OWN=smtp://sandbox.example.net")
-    shop.write(1, queue, image="wordpress:6", environment=environment)
-    told, is_open = await ci("deploy --preview a --dry-run"), flag == "--no-isolated"
-    assert "WP_HOME" in told and ("may hold a queue" in told) == is_open
-    assert re.findall(r"(\w+) of web names a mail server", told) == (["SMTP_HOST"] if is_open else [])
-    shop.write(1, image="wordpress:6", environment={"WORDPRESS_CONFIG_EXTRA": "define('WP_HOME', 'x');"})
-    assert "WordPress" not in await ci("deploy --preview a --dry-run")
+    await shop("preview set shop --seed staging")
+    blog = {"image": "wordpress:6", "labels": {"swarm.http.host": "blog.shop.test"}}
+    built = {"image": "own:1", "environment": {"WORDPRESS_DB_HOST": "db", "WORDPRESS_CONFIG_EXTRA": "own(); // x"}}
+    shop.write(1, {"blog": blog, "built": built}, labels=MAIN_ROUTE)
+    await ci("deploy --preview a")
+    code = {}
+    for name in ("web", "blog", "built"):
+        variables = dict(it.split("=", 1) for it in read_spec(shop, f"shop--a_{name}").task_template.container.env)
+        code[name] = variables.get("WORDPRESS_CONFIG_EXTRA", "").splitlines()
+    assert code["web"] == [] and code["built"][0] == "own(); // x" and "'https://a.preview.test'" in code["built"][1]
+    assert code["blog"] == [
+        "defined('WP_HOME') || define('WP_HOME', 'https://blog.a.preview.test');",
+        "defined('WP_SITEURL') || define('WP_SITEURL', 'https://blog.a.preview.test');",
+    ]
 
 
 async def test_a_force_push_and_a_renamed_volume_need_consent_only_in_production(shop):

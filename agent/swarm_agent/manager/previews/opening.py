@@ -7,9 +7,11 @@ import unicodedata
 from msgspec.structs import replace
 
 from swarm_agent.access.ownership import Owners
+from swarm_agent.manager.control import levels
 from swarm_agent.manager.control.site_certificates import settings_of
 from swarm_agent.model import limits
 from swarm_agent.model.errors import BadRequest, Conflict, refusing
+from swarm_agent.model.levels import V0_11
 from swarm_agent.model.routing import router_settings, routes
 from swarm_agent.model.stack.previews import Preview, PreviewRequest, PreviewSetup
 from swarm_agent.model.times import SECOND, parse_rfc3339, rfc3339
@@ -17,8 +19,8 @@ from swarm_agent.store.tx import Tx
 from swarm_client.rules import preview_names as names
 from swarm_client.rules.words import join_names
 
-from . import removal, seeding
-from .setups import require_setup
+from . import logins, removal, seeding
+from .setups import choose_protection, require_setup
 
 WEEK = 7 * 24 * 3600 * SECOND
 LONGEST_BRANCH = 255
@@ -38,6 +40,8 @@ def open_preview(tx: Tx, request: PreviewRequest) -> Preview:
     if preview.is_removed:
         awaited = join_names([it.display_name for it in removal.list_holders(tx, preview.id)]) or "the leader"
         raise Conflict(f"preview {branch} is being removed, which waits for {awaited}; try later, or use another name")
+    if preview.has_login(setup.settings):  # a set-up from before level 9 has none yet
+        setup = logins.provide_login(tx, setup)
     _check_hosts(preview, request.hosts)
     _count_certificates(tx, setup, [host for host in request.hosts if host not in preview.hosts])
     hosts = list(dict.fromkeys([*request.hosts, *preview.hosts]))  # a rollback needs the earlier ones
@@ -61,7 +65,11 @@ def _create_preview(tx: Tx, setup: PreviewSetup, branch: str) -> Preview:
         raise Conflict(f"volume {join_names(taken)} exists, and is no preview's; remove it, or use another name")
     seeding.choose_backups(tx, settings.seed)
     host = f"{names.shorten_branch(setup.id, branch)}.{settings.domain}"
-    return tx.create(Preview(id=stack, project=setup.id, branch=branch, host=host, is_seeded=not settings.seed))
+    preview = Preview(id=stack, project=setup.id, branch=branch, host=host, is_seeded=not settings.seed)
+    if levels.current(tx) >= V0_11:
+        protection = choose_protection(tx, settings)
+        preview = replace(preview, began_isolated=protection.is_isolated, began_with_login=protection.has_login)
+    return tx.create(preview)
 
 
 def _check_hosts(preview: Preview, hosts: list[str]) -> None:

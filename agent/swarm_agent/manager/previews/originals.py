@@ -2,15 +2,12 @@
 
 from __future__ import annotations
 
-from swarm_agent.access.ownership import Owners, find_mounts
+from swarm_agent.access.ownership import Owners
 from swarm_agent.model.routing.routes import routing
 from swarm_agent.model.service.depends_on import STACK
 from swarm_agent.model.specs import ServiceSpec
 from swarm_agent.model.stack.previews import PreviewSetup
 from swarm_agent.store.view import Reader
-from swarm_client.rules.preview_risks import is_queue
-
-from .seeding import list_sources
 
 
 def _list_specs(view: Reader, stack: str) -> list[ServiceSpec]:
@@ -25,10 +22,3 @@ def map_hosts(view: Reader, setup: PreviewSetup) -> dict[str, str]:
         for wanted in filter(None, (routing(it.labels) for it in _list_specs(view, stack))):
             found.update(dict.fromkeys(wanted.hosts, stack))
     return found
-
-
-def list_queues(view: Reader, seed: str) -> list[str]:
-    """Return the volumes that a preview gets from the seed, and that a server for queues mounts."""
-    servers = [it for it in _list_specs(view, seed) if is_queue(it.task_template.container.image)]
-    names = [it.name for it in list_sources(view, seed)] if servers else []
-    return sorted(name for name in names if any(find_mounts(server, name) for server in servers))

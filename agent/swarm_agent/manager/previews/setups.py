@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from typing import NamedTuple
 
 from msgspec.structs import replace
 
@@ -13,7 +14,7 @@ from swarm_agent.manager.control import levels
 from swarm_agent.model import limits
 from swarm_agent.model.errors import BadRequest, Conflict, NotFound
 from swarm_agent.model.kinds import Kind
-from swarm_agent.model.levels import V0_9, V0_10
+from swarm_agent.model.levels import V0_9, V0_10, V0_11
 from swarm_agent.model.objects import Config, Network, Secret, Service
 from swarm_agent.model.routing import routes
 from swarm_agent.model.stack.access import AccessKey
@@ -26,6 +27,8 @@ from swarm_agent.store.view import Reader
 from swarm_client.rules import preview_names as names
 from swarm_client.rules.words import join_names
 
+from . import logins
+
 NAMED: tuple[Kind, ...] = (Service, Network, Secret, Config)
 _PROJECT = re.compile(r"(?=.{1,38}$)[a-z0-9]+([_-][a-z0-9]+)*")
 _RANGES = {
@@ -34,6 +37,18 @@ _RANGES = {
     "memory": (6 * limits.MIB, limits.NUMBER.most, "at least 6M"),  # the engine's minimum
     "certificates": (0, 1000, "0 to 1000"),
 }
+
+
+class Protection(NamedTuple):
+    is_isolated: bool
+    has_login: bool
+
+
+def choose_protection(view: Reader, settings: PreviewSettings) -> Protection:
+    """Return what a new preview gets. Below level 9, it could not record what its seed means."""
+    by_seed = bool(settings.seed) and levels.current(view) >= V0_11
+    is_isolated = by_seed if settings.isolated is None else settings.isolated
+    return Protection(is_isolated, by_seed if settings.login is None else settings.login)
 
 
 def require_setup(view: Reader, project: str) -> PreviewSetup:
@@ -59,12 +74,22 @@ def store_setup(tx: Tx, project: str, settings: PreviewSettings) -> PreviewSetup
     settings, stored = _normalize_settings(settings), tx.get(PreviewSetup, project)
     if settings.isolated:
         levels.require(tx, V0_10, "an isolated preview")
-    if stored is not None and stored.settings.isolated != settings.isolated:
-        _require_no_networks(tx, project)
+    elif levels.current(tx) < V0_11:
+        settings = replace(settings, isolated=None)  # an older manager would not keep the difference
+    if settings.login is not None:
+        levels.require(tx, V0_11, "the login of previews")
+    if stored is not None:
+        _require_same_networks(tx, stored, settings)
     if stored is None or stored.settings.domain != settings.domain:
         _check_domain(tx, project, settings.domain)
-    if stored is not None:
-        return stored if stored.settings == settings else tx.update(replace(stored, settings=settings))
+    if stored is None:
+        stored = _create_setup(tx, project, settings)
+    elif stored.settings != settings:
+        stored = tx.update(replace(stored, settings=settings))
+    return logins.provide_login(tx, stored) if choose_protection(tx, settings).has_login else stored
+
+
+def _create_setup(tx: Tx, project: str, settings: PreviewSettings) -> PreviewSetup:
     if tx.count(PreviewSetup) >= limits.PREVIEW_SETUPS.most:
         raise BadRequest(limits.refusal(limits.PREVIEW_SETUPS, tx.count(PreviewSetup) + 1))
     _check_names(tx, project)
@@ -85,9 +110,11 @@ def remove_setup(tx: Tx, project: str) -> None:
     tx.delete(PreviewSetup, project)
 
 
-def _require_no_networks(view: Reader, project: str) -> None:
+def _require_same_networks(view: Reader, setup: PreviewSetup, settings: PreviewSettings) -> None:
     """A network cannot be changed, so the setting would not hold for the previews that exist."""
-    if branches := [it.branch for it in view.find(Preview, project=project) if not it.is_removed]:
+    project = setup.id
+    running = [it for it in view.find(Preview, project=project) if not it.is_removed]
+    if branches := [it.branch for it in running if it.is_isolated(settings) != it.is_isolated(setup.settings)]:
         raise Conflict(
             f"the isolation cannot change while {project} has previews: {join_names(branches)}",
             remedy=f"remove each with `swarm -p {project} preview rm BRANCH`, and deploy it again afterwards",

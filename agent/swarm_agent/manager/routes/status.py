@@ -6,6 +6,7 @@ from functools import cached_property
 
 from msgspec.structs import replace
 
+from swarm_agent.access.previews import find_login_setup
 from swarm_agent.manager.allocator.routers import router_network
 from swarm_agent.manager.control.maintenance import list_reminders
 from swarm_agent.manager.control.route_versions import find_served
@@ -149,12 +150,16 @@ class RouteFacts:
             certificate=certificate,
             problems=found.faults + found.waits,
             warnings=found.warnings,
-            guards=[name for name in GUARDS if getattr(wanted.rules, name)],
+            guards=self._list_guards(service, wanted),
             redirect=wanted.rules.redirect,
             maintenance=bool(reminders),
             partial=found.is_partial,
             certificate_due=found.is_certificate_due,
         )
+
+    def _list_guards(self, service: Service, wanted: DeclaredRoute) -> list[str]:
+        of_preview = ("basic_auth",) if find_login_setup(self._view, service.spec) else ()
+        return [name for name in GUARDS if getattr(wanted.rules, name) or name in of_preview]
 
     def _judge_error_page(self, found: _Findings, service: Service, name: str) -> None:
         try:

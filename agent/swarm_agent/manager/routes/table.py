@@ -9,6 +9,7 @@ from functools import lru_cache
 import msgspec
 from msgspec.structs import replace
 
+from swarm_agent.access.previews import find_login_setup
 from swarm_agent.manager.allocator.ports import router_ports
 from swarm_agent.manager.control import levels
 from swarm_agent.manager.control.maintenance import list_maintenance_orders
@@ -29,6 +30,7 @@ from swarm_agent.model.routing.routes import HOST, SEND_PROXY, DeclaredRoute, is
 from swarm_agent.model.routing.versions import find_former_routes, is_switching
 from swarm_agent.model.service.extensions import port_addresses, publish_nodes
 from swarm_agent.model.service.runs import stack_in
+from swarm_agent.model.stack.previews import PreviewSetup
 from swarm_agent.store.view import Change, Reader
 
 
@@ -61,7 +63,7 @@ def _may_move_routes(view: Reader, task: Task) -> bool:
 
 
 FEED = Feed(
-    kinds=(Service, Task, Secret, Config, Certificate, Issuers, Cluster, Maintenance),
+    kinds=(Service, Task, Secret, Config, Certificate, Issuers, Cluster, Maintenance, PreviewSetup),
     compute=message_for,
     matters=_matters,
 )
@@ -119,7 +121,14 @@ def _resolved(view: Reader, service: Service, declared: DeclaredRoute) -> HttpRo
     if rules.error_page:
         with contextlib.suppress(ValueError):  # the route then has the plain answers, and a warning
             route = replace(route, error_page_id=read_error_page(view, spec, rules.error_page)[0])
-    return route
+    setup = find_login_setup(view, spec)
+    return route if setup is None else _add_preview_login(route, setup)
+
+
+def _add_preview_login(route: HttpRoute, setup: PreviewSetup) -> HttpRoute:
+    """A request has one Authorization header, so the login replaces the route's own users. Its other guards stay."""
+    users = ((setup.login.user, setup.login.hashed),) if setup.login is not None else ()
+    return replace(route, users=users, rules=replace(route.rules, basic_auth=setup.id, pass_preflight=False))
 
 
 def _list_error_pages(view: Reader, routes: tuple[HttpRoute, ...]) -> Pairs:

@@ -11,7 +11,7 @@ module: swarm_preview
 short_description: Allow previews of a project
 description:
   - Declares a project's settings for previews, as C(swarm preview set) does. An omitted option has its default,
-    except for O(memory) and O(isolated), which stay as they are.
+    except for O(memory), O(isolated) and O(login), which stay as they are.
   - The option C(preview) of M(swarm.cluster.swarm_stack) deploys and removes the previews.
   - Their stored variables and access keys are those of the stack C(PROJECT-previews).
 version_added: 0.9.0
@@ -37,6 +37,7 @@ options:
   seed:
     description:
       - New previews start with this stack's newest backups. Whoever deploys a preview can read that data.
+      - A seed means O(isolated) and O(login), unless the task that sets the seed turns them off.
     type: str
   limit:
     description:
@@ -54,10 +55,28 @@ options:
     type: str
   isolated:
     description:
-      - Whether previews are cut off from production and all other outside networks. Use it if the seed has real data.
-      - A new set-up is not isolated. A change fails while the project has previews.
+      - Whether previews are cut off from production and all other outside networks.
+      - Without it, those with a seed are. The task fails if it would change the isolation of a preview that exists.
     type: bool
     version_added: 0.10.0
+  login:
+    description:
+      - Whether all routes of the previews ask for a password, which the cluster generates.
+      - Without it, those with a seed do. A change also applies to the previews that exist.
+    type: bool
+    version_added: 0.11.0
+  renew_login:
+    description:
+      - Replace the password. Each run with this option is a change.
+    type: bool
+    default: false
+    version_added: 0.11.0
+  return_login:
+    description:
+      - Return RV(login). The result then has the password, so set C(no_log) on the task.
+    type: bool
+    default: false
+    version_added: 0.11.0
   certificates:
     description:
       - New host names in seven days.
@@ -79,7 +98,15 @@ EXAMPLES = r"""
     project: shop
     domain: preview.example.com
     seed: shop-staging
-    isolated: true
+
+- name: Read their login
+  swarm.cluster.swarm_preview:
+    project: shop
+    domain: preview.example.com
+    seed: shop-staging
+    return_login: true
+  register: previews
+  no_log: true
 """
 
 RETURN = r"""
@@ -89,6 +116,12 @@ actions:
   elements: str
   returned: always
   sample: [set up previews of shop]
+login:
+  description: The C(user) and C(password) of the previews. Null until a real run has generated them.
+  type: dict
+  returned: if O(return_login=true)
+  sample: {user: preview, password: 5f0c6a1e9b7d4c3a8e2f1b0d9c8a7e6f}
+  version_added: 0.11.0
 missing_variables:
   description: The names of the variables that production has, and that are not stored for the previews.
   type: list
@@ -100,7 +133,8 @@ missing_variables:
 
 from ..module_utils.declare import Declaration, run_and_exit
 from ..module_utils.swarm_client.api.client import CONNECTION_SPEC
-from ..module_utils.swarm_client.api.errors import ClientError
+from ..module_utils.swarm_client.api.errors import ApiError, ClientError
+from ..module_utils.swarm_client.api.schema import PreviewLoginInfo
 from ..module_utils.swarm_client.resources import previews
 from ..module_utils.swarm_client.resources.preview_setups import SetupChange, change_setup
 from ..module_utils.swarm_module import SwarmModule
@@ -132,6 +166,25 @@ class ProjectPreviews(Declaration):
         if change.settings != before:
             self.note(f"{'changed' if setup else 'set up'} previews of {project}", before, change.settings)
             self.warnings += change.advice
+        if self.params["renew_login"] or self.params["return_login"]:
+            self._handle_login(project, has_cluster)
+
+    def _handle_login(self, project: str, has_cluster: bool) -> None:
+        """Renew or return the login. Neither the actions nor the diff have the password."""
+        login = self._find_login(project) if has_cluster else None
+        if login and self.params["renew_login"]:
+            self.note(f"renewed the login of the previews of {project}")
+            login = login if self.check else previews.read_login(self.client, project, renew=True)
+        if self.params["return_login"]:
+            self.always["login"] = {"user": login["User"], "password": login["Password"]} if login else None
+
+    def _find_login(self, project: str) -> PreviewLoginInfo | None:
+        try:
+            return previews.read_login(self.client, project)
+        except ApiError as error:
+            if error.status != 404:
+                raise
+            return None
 
 
 def main() -> None:
@@ -146,6 +199,9 @@ def main() -> None:
             "lifetime": {"type": "str", "default": previews.DEFAULTS["lifetime"]},
             "memory": {"type": "str"},
             "isolated": {"type": "bool"},
+            "login": {"type": "bool"},
+            "renew_login": {"type": "bool", "default": False},
+            "return_login": {"type": "bool", "default": False},
             "certificates": {"type": "int", "default": previews.DEFAULTS["certificates"]},
             "allow": {"type": "list", "elements": "str", "default": []},
         },

@@ -23,7 +23,7 @@ from .project.building import Building
 from .project.plan_text import format_origin, format_plan
 from .project.preparing import check_project_name, load_branch, load_project_with_variables, prepare_project
 from .resources.preview_setups import change_setup
-from .resources.previews import build_settings
+from .resources.previews import build_settings, read_login
 from .rules.findings import Consent
 from .rules.remedies import advise_commands
 from .transport import manager
@@ -149,6 +149,7 @@ class Cluster:
         domain: str | None = None,
         seed: str | None = None,
         isolated: bool | None = None,
+        login: bool | None = None,
         limit: int | None = None,
         lifetime: str | None = None,
         memory: str | None = None,
@@ -157,19 +158,20 @@ class Cluster:
         dry_run: bool = False,
     ) -> PreviewSetup:
         """Change a project's settings for previews as `swarm preview set` does. A setting that is None stays as it is,
-        and the seed "" is none. Raises ClientError."""
+        and the seed "" is none. A seed means isolation and a login, unless they are False. Raises ClientError."""
         self._require_open()
         texts = {"domain": domain, "lifetime": lifetime, "memory": memory}
         numbers = {"limit": limit, "certificates": certificates}
         _check_texts(project=project or "", seed=None if seed == "" else seed, **texts)
-        _check_switches(dry_run=dry_run, isolated=False if isolated is None else isolated)
+        switches = {name: value for name, value in (("isolated", isolated), ("login", login)) if value is not None}
+        _check_switches(dry_run=dry_run, **switches)
         _check_allow(() if allow is None else allow)
         for name, number in numbers.items():
             if isinstance(number, bool) or not isinstance(number, (int, type(None))):
                 raise ClientError(f"{name} must be a whole number")
         try:
             with advise_commands():
-                given = build_settings({**texts, **numbers, "seed": seed, "isolated": isolated, "allow": allow})
+                given = build_settings({**texts, **numbers, **switches, "seed": seed, "allow": allow})
                 change = change_setup(self._manager.client, project, given, dry_run)
         except ValueError as error:
             raise ClientError(str(error)) from None
@@ -179,6 +181,18 @@ class Cluster:
         for text in warnings:
             log.warning("%s", text)
         return PreviewSetup(change.settings != change.before, tuple(change.missing_variables), warnings)
+
+    def read_preview_login(self, project: str, *, renew: bool = False) -> tuple[str, str]:
+        """Return the user and password of a project's previews, as `swarm preview login` does. Raises ClientError."""
+        self._require_open()
+        _check_texts(project=project or "")
+        _check_switches(renew=renew)
+        try:
+            with advise_commands():
+                login = read_login(self._manager.client, project, renew)
+        except ApiError as error:
+            raise ClientError(error.text) from error
+        return login["User"], login["Password"]
 
     def _require_open(self) -> None:
         if self._is_closed:

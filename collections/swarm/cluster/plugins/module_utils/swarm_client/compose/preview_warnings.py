@@ -9,7 +9,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 
 from ..resources.inputs import is_env_name
-from ..resources.previews import PreviewTarget, warn_of_queues
+from ..resources.previews import PreviewTarget
 from ..rules import preview_risks as risks
 from ..rules.address_ranges import decode_text
 from ..rules.programs import name_program
@@ -33,12 +33,7 @@ def list_warnings(
     """Return the warnings about a translated preview. They quote no value but the host names of routes."""
     services = dict(project.document["services"].items())
     texts = [*_read_services(project), *_read_blobs(project, contents), *_read_sent_files(project, builds)]
-    warnings = [*_warn_of_hosts(texts, target), *_warn_of_memory(services, target)]
-    if target["seed"]:
-        warnings += _warn_of_wordpress(services, texts)
-    if target["seed"] and not target["is_isolated"]:
-        warnings += [*warn_of_queues(target["project"], target["queues"]), *_warn_of_mail(project, target)]
-    return warnings
+    return [*_warn_of_hosts(texts, target), *_warn_of_memory(services, target)]
 
 
 def _join_values(node: Node) -> str:
@@ -111,32 +106,6 @@ def _warn_of_hosts(texts: Iterable[tuple[str, str]], target: PreviewTarget) -> I
             f"{owner} name {host} is in {', '.join(listed)}. If the preview should use its own address, write "
             "${SWARM_PREVIEW_URL} or ${SWARM_PREVIEW_HOST}."
         )
-
-
-def _warn_of_mail(project: Project, target: PreviewTarget) -> Iterator[str]:
-    """A value that is stored for the previews was chosen for them."""
-    chosen = {it.value for it in project.request.stored.values()}
-    users: dict[str, list[str]] = {}
-    for name, service in project.document["services"].items():
-        for variable, node in service["environment"].items():
-            if node.value not in chosen and risks.names_mail_server(variable, node.value or ""):
-                users.setdefault(variable, []).append(name)
-    for variable, names in users.items():
-        yield (
-            f"{variable} of {', '.join(names)} names a mail server, so the preview can write to the seed's users. Give "
-            f"the previews a value of their own, or use `swarm preview set {target['project']} --isolated`."
-        )
-
-
-def _warn_of_wordpress(services: Mapping[str, Node], texts: Iterable[tuple[str, str]]) -> Iterator[str]:
-    if any("WP_HOME" in place or "WP_HOME" in text for place, text in texts):
-        return
-    for name, service in services.items():
-        if name_program(service.get("image", "")) == "wordpress" or service["environment"].has("WORDPRESS_DB_HOST"):
-            yield (
-                f"WordPress keeps the seed's address in its database, so {name} sends its visitors there. Define "
-                "WP_HOME and WP_SITEURL as ${SWARM_PREVIEW_URL}, for example in WORDPRESS_CONFIG_EXTRA."
-            )
 
 
 def _warn_of_memory(services: Mapping[str, Node], target: PreviewTarget) -> Iterator[str]:

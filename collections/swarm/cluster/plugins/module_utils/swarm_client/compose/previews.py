@@ -18,6 +18,7 @@ from ..resources.stack_variables import Variables
 from ..resources.volumes import LABEL, MANAGED, SHARED
 from ..rules import preview_names as names
 from ..rules.job_labels import CRON, ON_DEMAND
+from ..rules.programs import name_program
 from .nodes import ComposeError, Findings, Node
 from .project import Project, load_project
 from .request import CLUSTER, DOT_ENV, SHELL, Request
@@ -26,6 +27,7 @@ _DROPPED_KEYS = ("ports", "logging", "scale", "mem_limit", "mem_reservation", "m
 _DROPPED_ROUTE_LABEL = re.compile(rf"swarm\.http\..*(redirect_from|header\.{names.ROBOTS[0]})", re.IGNORECASE)
 _OWN_VARIABLE = re.compile(r"\$(?P<brace>\{)?(?P<name>SWARM_PREVIEW\w*)(?(brace)[^}]*\})")
 _ZONE_FILE = "/etc/timezone"  # on a host that lacks it, the mount would create a folder
+_WORDPRESS_CODE = "WORDPRESS_CONFIG_EXTRA"
 _PATH_VARIABLES = ("PWD", "HOME")
 
 
@@ -64,13 +66,14 @@ def load_preview(
     environment = own | _list_service_urls(services, hosts)
     for name, service in services.items():
         confined = _confine_service(name, service, target, hosts)
-        services[name] = _edit(confined, environment=_edit(service["environment"], **environment))
+        own_url = environment.get(_name_url_variable(name), own["SWARM_PREVIEW_URL"])
+        addresses = _readdress_wordpress(service, own_url) if target["seed"] else {}
+        services[name] = _edit(confined, environment=_edit(service["environment"], **environment, **addresses))
     document = _edit(project.document, services=services, **_own_objects(project.document, target))
-    isolation = ["The preview is isolated: its services reach only each other."] if target["is_isolated"] else []
     return replace(
         project,
         document=document,
-        notes=[*project.notes, *_describe_omissions(project.document, document), *isolation],
+        notes=[*project.notes, *_describe_omissions(project.document, document), *_describe_protection(target)],
         triggers={},
         preview={**target, "original_hosts": replaced | target["original_hosts"]},
     )
@@ -97,6 +100,14 @@ def _load_isolated(
         text = redirect_advice(str(error), target)
         lacks_value = findings.needs_variable or DOT_ENV in text
         raise ComposeError(f"{text}\n{advise_variables(target)}" if lacks_value else text) from None
+
+
+def _describe_protection(target: PreviewTarget) -> list[str]:
+    """Return notes for the deployment's log, which must not have the password."""
+    notes = ["The preview is isolated: its services reach only each other."] if target["is_isolated"] else []
+    if target["has_login"]:
+        notes.append(f"The preview asks for the login that `swarm preview login {target['project']}` prints.")
+    return notes
 
 
 def _describe_omissions(declared: Node, confined: Node) -> list[str]:
@@ -234,8 +245,25 @@ def _list_service_urls(services: Mapping[str, Node], hosts: Mapping[str, str]) -
         labels = _read_labels(service)
         if "swarm.http.host" in labels:
             host, path = hosts[_split_hosts(labels["swarm.http.host"])[0]], labels.get("swarm.http.path", "")
-            urls["SWARM_PREVIEW_URL_" + re.sub(r"\W", "_", name).upper()] = f"https://{host}{path.rstrip('/')}"
+            urls[_name_url_variable(name)] = f"https://{host}{path.rstrip('/')}"
     return urls
+
+
+def _name_url_variable(service: str) -> str:
+    return "SWARM_PREVIEW_URL_" + re.sub(r"\W", "_", service).upper()
+
+
+def _readdress_wordpress(service: Node, url: str) -> dict[str, str]:
+    """Return the variable that gives a WordPress the preview's address, unless its own code defines one.
+
+    Its database has the seed's address, so its links and forms would lead a tester into production. The official
+    image's wp-config.php evaluates this variable after the site's own definitions."""
+    environment = service["environment"]
+    if name_program(service.get("image", "")) != "wordpress" and not environment.has("WORDPRESS_DB_HOST"):
+        return {}
+    own_code = environment.get(_WORDPRESS_CODE) or ""
+    definitions = [f"defined('{name}') || define('{name}', '{url}');" for name in ("WP_HOME", "WP_SITEURL")]
+    return {_WORDPRESS_CODE: "\n".join([own_code, *definitions]).lstrip()}
 
 
 def _confine_labels(labels: Node, hosts: Mapping[str, str]) -> Node:

@@ -12,7 +12,7 @@ from ..api.schema import PreviewSettings, PreviewSetupInfo
 from ..rules import levels
 from ..rules.preview_names import name_set
 from . import history, inputs
-from .previews import DEFAULTS, SETUPS, build_settings, find_setup, warn_of_queues
+from .previews import DEFAULTS, SETUPS, build_settings, find_setup
 from .stack_variables import Variables, read_variables
 from .volumes import require_release
 
@@ -26,6 +26,8 @@ class SetupChange:
     obstacles: list[str]  # why no preview can be created yet
     advice: list[str]  # on the seed's data, and on the variables
     missing_variables: list[str]  # production has them, and the previews do not
+    is_isolated: bool = False  # of new previews, like the next one
+    has_login: bool = False
 
 
 def change_setup(client: Client, project: str, given: PreviewSettings, dry_run: bool = False) -> SetupChange:
@@ -37,15 +39,29 @@ def change_setup(client: Client, project: str, given: PreviewSettings, dry_run: 
         remedy = "give them a domain with --domain (domain in Python)"
         raise ClientError(f"previews are not set up for {project}", remedy=remedy)
     before = setup["Settings"] if setup else {}
-    wanted = build_settings(DEFAULTS) | before | given
+    wanted = build_settings(DEFAULTS) | _select_lasting(before, given) | given
     if wanted.get("Isolated"):  # an older agent would ignore the setting
         require_release(client, levels.ISOLATED_PREVIEWS, "an isolated preview")
+    if "Login" in wanted:
+        require_release(client, levels.SAFE_DEFAULTS, "the login of previews")
     stored: PreviewSetupInfo = client.call("POST", join_path(SETUPS, project), {"dry-run": dry_run}, wanted)
     of_production = read_variables(client, project)
     known = {*of_production, *_list_deployed_variables(client, project)}
     missing = sorted(known - read_variables(client, name_set(project)).keys())
     advice = [*_advise_on_seed(project, stored), *_advise_on_variables(project, missing, of_production, stored)]
-    return SetupChange(before, stored["Settings"], stored["Warnings"], advice, missing)
+    is_isolated, has_login = bool(wanted.get("Isolated") or stored.get("IsIsolated")), stored.get("HasLogin", False)
+    return SetupChange(before, stored["Settings"], stored["Warnings"], advice, missing, is_isolated, has_login)
+
+
+def _select_lasting(before: PreviewSettings, given: PreviewSettings) -> PreviewSettings:
+    """Return the settings that stay. Whoever has turned isolation or the login off did not know another seed's data."""
+    lasting = before.copy()
+    if given.get("Seed") and given["Seed"] != before.get("Seed"):
+        if before.get("Isolated") is False:
+            del lasting["Isolated"]
+        if before.get("Login") is False:
+            del lasting["Login"]
+    return lasting
 
 
 def _list_deployed_variables(client: Client, stack: str) -> list[str]:
@@ -60,17 +76,11 @@ def _advise_on_seed(project: str, stored: PreviewSetupInfo) -> list[str]:
     seed, keys = stored["Settings"]["Seed"], ", ".join(stored["Keys"]) or "none yet"
     if not seed:
         return []
-    readers = (
+    visitors = "whoever has the previews' login" if stored.get("HasLogin") else "all visitors of a preview"
+    return [
         f"the data of {seed} can be read by the access keys for {name_set(project)} ({keys}), by whoever can "
-        "push a branch that they deploy, and by the visitors of a preview as far as its code lets them"
-    )
-    if stored["Settings"].get("Isolated"):
-        return [readers]
-    outside = (
-        f"a preview can reach production, mail servers and the internet. If {seed} has real data, cut the previews "
-        f"off with `swarm preview set {project} --isolated` (isolated in Ansible and Python)."
-    )
-    return [readers, outside, *warn_of_queues(project, stored.get("SeedQueues", ()))]
+        f"push a branch that they deploy, and by {visitors}"
+    ]
 
 
 def _advise_on_variables(

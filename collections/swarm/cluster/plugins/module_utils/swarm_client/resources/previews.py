@@ -11,7 +11,7 @@ from ..api.client import Client, join_path
 from ..api.errors import ClientError
 from ..api.failover import write_once
 from ..api.polling import poll
-from ..api.schema import PreviewInfo, PreviewRequest, PreviewSettings, PreviewSetupInfo, VolumeInfo
+from ..api.schema import PreviewInfo, PreviewLoginInfo, PreviewRequest, PreviewSettings, PreviewSetupInfo, VolumeInfo
 from ..rules import levels
 from ..rules import preview_names as names
 from ..rules.values import SECOND, duration, size
@@ -32,8 +32,9 @@ class PreviewTarget(TypedDict):
     memory: int
     exists: bool  # when the deployment began
     is_isolated: bool
+    has_login: bool
+    lacking: list[str]  # "isolation" and "login", if it has a seed and nobody has turned them off
     original_hosts: dict[str, str]  # the stack of each host name of production and of the seed
-    queues: list[str]  # the seed's volumes with queues, until the preview has its data
 
 
 def make_request(target: PreviewTarget, services: Iterable[Json]) -> PreviewRequest:
@@ -94,18 +95,20 @@ def choose_target(setup: PreviewSetupInfo, branch: str) -> PreviewTarget:
     project, settings = setup["Project"], setup["Settings"]
     stack = names.name_stack(project, branch)
     found = next((it for it in setup["Previews"] if it["Stack"] == stack and not it["IsRemoved"]), None)
-    is_seeded = found is not None and found["IsSeeded"]
+    seed = found["Seed"] if found and found["IsSeeded"] else settings["Seed"]
+    described = found or setup
     return PreviewTarget(
         project=project,
         branch=branch,
         stack=stack,
         host=found["Host"] if found else f"{names.shorten_branch(project, branch)}.{settings['Domain']}",
-        seed=found["Seed"] if found and is_seeded else settings["Seed"],
+        seed=seed,
         memory=settings["Memory"],
         exists=found is not None,
-        is_isolated=settings.get("Isolated", False),
-        original_hosts=setup.get("OriginalHosts", {}),  # an older agent names neither
-        queues=[] if is_seeded else setup.get("SeedQueues", []),
+        is_isolated=bool(settings.get("Isolated") or described.get("IsIsolated")),
+        has_login=described.get("HasLogin", False),
+        lacking=list_lacking(settings, described) if seed else [],
+        original_hosts=setup.get("OriginalHosts", {}),  # an older agent names none
     )
 
 
@@ -124,7 +127,8 @@ def redirect_advice(text: str, target: PreviewTarget) -> str:
 
 def build_settings(given: Mapping[str, Any]) -> PreviewSettings:
     """Return the API's settings for the options that are not None. Raises ValueError."""
-    settings = {name.title(): given[name] for name in ("domain", "isolated", *DEFAULTS) if given.get(name) is not None}
+    options = ("domain", "isolated", "login", *DEFAULTS)
+    settings = {name.title(): given[name] for name in options if given.get(name) is not None}
     if "Lifetime" in settings:
         settings["Lifetime"] = duration(settings["Lifetime"]) // SECOND
     if "Memory" in settings:
@@ -132,13 +136,21 @@ def build_settings(given: Mapping[str, Any]) -> PreviewSettings:
     return cast(PreviewSettings, settings)  # each option has the name of its key
 
 
-def warn_of_queues(project: str, volumes: Iterable[str]) -> list[str]:
-    """Return a warning for each of the seed's volumes with a queue, for previews that are not isolated."""
-    return [
-        f"the seed's volume {name} may hold a queue, whose waiting jobs a preview runs again. Stop backing it up, or "
-        f"use `swarm preview set {project} --isolated`."
-        for name in volumes
-    ]
+def list_lacking(settings: PreviewSettings, preview: PreviewInfo | PreviewSetupInfo) -> list[str]:
+    """Return what a seeded preview lacks although nobody has turned it off. A set-up stands for its new previews."""
+    lacks = {
+        "isolation": "Isolated" not in settings and not preview.get("IsIsolated"),
+        "login": "Login" not in settings and not preview.get("HasLogin"),
+    }
+    return [name for name, is_lacking in lacks.items() if is_lacking]
+
+
+def read_login(client: Client, project: str, renew: bool = False) -> PreviewLoginInfo:
+    """Return the user and password of a project's previews. With `renew`, the password is a new one."""
+    require_release(client, levels.SAFE_DEFAULTS, "the login of previews")
+    path = join_path(SETUPS, project, "login")
+    login: PreviewLoginInfo = write_once(lambda: client.post(path)) if renew else client.get(path)
+    return login
 
 
 def remove_setup(client: Client, project: str, dry_run: bool = False) -> None:

@@ -3,16 +3,19 @@
 from __future__ import annotations
 
 import base64
+import shlex
 from collections.abc import Iterator
 from dataclasses import replace
 
 from ...resources.inputs import CHECKOUT
+from ...resources.previews import PreviewTarget
 from ...rules.findings import Finding, Kind, Severity
 from ...rules.preview_risks import is_signing_key
 from ..changes import INVALID, Plan
 from ..data.gaps import NEW_VOLUME
 from ..data.writes import WRITES
 from ..desired import EMPTY, LOCAL, Desired, Options
+from ..traffic.guards import OPEN
 from .ancestry import OLDER
 from .databases import COLLATION
 from .emptied import EMPTIED
@@ -49,8 +52,27 @@ def check_empty_secrets(desired: Desired, plan: Plan) -> Iterator[Finding]:
             yield Finding(EMPTIED, key, f"{desired.places[f'secrets/{key}']}: secret {key} is empty").to_warning()
 
 
+def _check_protection(target: PreviewTarget) -> Iterator[Finding]:
+    """Yield a seeded preview that lacks what a seed means. Adding that would interrupt the preview's users."""
+    if not target["lacking"]:
+        return
+    project, branch = target["project"], shlex.quote(target["branch"])
+    fact = f"the preview has the data of {target['seed']}, but no {' and no '.join(target['lacking'])}"
+    flags = " and ".join({"isolation": "--no-isolated", "login": "--no-login"}[name] for name in target["lacking"])
+    remedy = "Upgrade all hosts with `swarm upgrade`."
+    if target["exists"]:
+        remedy = (
+            f"A new preview gets both, with the seed's data instead of its own: run `swarm -p {project} preview rm "
+            f"{branch}`, and deploy again. Or an administrator can pass {flags} to `swarm preview set {project}`."
+        )
+    yield Finding(OPEN, target["stack"], fact, remedy)
+
+
 def check_preview(desired: Desired, options: Options) -> Iterator[Finding]:
-    """Yield the files that may have production's values, and the builds that would need production's image names."""
+    """Yield what exposes the seed's data, the files that may have production's values, and the builds that would need
+    production's image names."""
+    if desired.preview:
+        yield from _check_protection(desired.preview)
     uses = (it for it in desired.variables.get("uses", []) if options.origin.inputs.sources.get(it["name"]) == CHECKOUT)
     named = {it.get("file") or it["name"] for it in uses}
     for file in sorted(named.union(options.origin.private_paths)):

@@ -18,7 +18,7 @@ cluster_data_paths: >-
   {%- set found = [] -%}
   {%- for host in ansible_play_hosts -%}
   {%- set facts = hostvars[host]['ansible_facts']['swarm_host'] | default({}) -%}
-  {%- set _ = found.append(facts.data_path_address | default('') or paths_plan.chosen[host] | default(facts.address) | default('')) -%}
+  {%- set _ = found.append(paths_plan.data_paths[host] | default(facts.data_path_address | default('') or facts.address | default(''))) -%}
   {%- endfor -%}
   {{ found | select | list }}
 

@@ -16,6 +16,7 @@ paths_settings:
     {{ dict(ansible_play_hosts | zip(ansible_play_hosts | map('extract', hostvars) | map(attribute='ansible_host', default=''))) }}
   ports: "{{ paths_ports }}"
   encryption: "{{ swarm_cluster_encryption }}"
+  stored_encryption: "{{ paths_outside.results | default([]) | map(attribute='encryption', default='') | list }}"
 
 # A new host probes all others. A member probes only the new ones.
 paths_peers: >-

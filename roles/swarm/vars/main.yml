@@ -235,8 +235,8 @@ swarm_variables:
     default: 24
   swarm_cluster_encryption:
     description: >-
-      Whether WireGuard encrypts all traffic between the hosts: C(true), C(false) or C(auto). With C(auto), a new
-      cluster is encrypted if a host's address is public, and an existing cluster stays as it is.
+      Whether WireGuard encrypts all traffic between the hosts: C(true), C(false) or C(auto). With C(auto), the
+      cluster is encrypted as soon as a host's address is public, unless you have turned encryption off.
     type: raw
     default: auto
   swarm_cluster_wait_timeout:

@@ -31,11 +31,23 @@ async def test_a_new_cluster_is_encrypted_if_any_host_is_public(door: Door, modu
     assert (await module("swarm_cluster", labels={}))["changed"] is False
 
 
-async def test_a_public_host_of_a_cluster_without_encryption_gets_a_warning(upgraded: Door, module: Module) -> None:
+async def test_encryption_is_turned_on_before_a_public_host_joins(upgraded: Door, module: Module) -> None:
+    await install_wireguard(upgraded)
+    assert not (await module("swarm_cluster", host_addresses=["10.1.1.1", "10.1.1.2"]))["changed"]
+    told = await module("swarm_cluster", check=True, host_addresses=ADDRESSES)
+    assert told["diff"]["after"] == {"encryption": "on"} and setting(upgraded) is None
+    for _run in range(2):  # the host never confirms, so the play never reaches the join
+        late = await module("swarm_cluster", host_addresses=ADDRESSES, wait_timeout=0)
+        assert late["failed"] and "not on" in late["msg"] and setting(upgraded) == "on"
+
+
+async def test_a_public_host_needs_the_owners_choice_if_a_member_cannot_encrypt(upgraded: Door, module: Module) -> None:
+    refused = await module("swarm_cluster", host_addresses=ADDRESSES, wait_timeout=0)
+    assert refused["failed"] and "swarm_cluster_encryption" in refused["msg"] and setting(upgraded) is None
+    await module("swarm_cluster", encryption=False)
     told = await module("swarm_cluster", host_addresses=ADDRESSES)
-    warnings = str(told["warnings"])
-    assert told["changed"] is False and PUBLIC in warnings and "`swarm encryption on`" in warnings
-    assert not (await module("swarm_cluster", host_addresses=["10.1.1.1", "10.1.1.2"])).get("warnings")
+    assert not told["changed"] and not told.get("warnings") and setting(upgraded) == "off"
+    assert (await module("swarm_info"))["encryption"] == "off"
 
 
 async def test_a_host_that_cannot_encrypt_is_named_also_in_check_mode(upgraded: Door, module: Module) -> None:

@@ -63,7 +63,7 @@ def test_private_addresses_win_only_if_all_hosts_reach_them(networks: list[list[
 def test_a_member_keeps_its_address_and_a_new_host_follows_it() -> None:
     hosts = host("a", A, "10.0.0.1", member={}), host("b", B, "10.0.0.2")
     found = plan(*hosts, networks=[[A, B], ["10.0.0.1", "10.0.0.2"]])
-    assert found["addresses"] == {"a": A, "b": B} and found["chosen"] == {"b": B} and not found["encrypted"]
+    assert found["addresses"] == {"a": A, "b": B} and found["chosen"] == {"b": B} and found["encrypted"]
 
 
 def test_an_address_that_several_hosts_have_needs_no_survey() -> None:
@@ -103,6 +103,14 @@ def test_no_host_loses_its_rules_while_no_manager_lists_the_nodes() -> None:
 def test_a_new_host_of_an_encrypted_cluster_needs_wireguard() -> None:
     assert plan(host("a", "10.0.0.1", member={"rerouted_ports": [4789]}), host("b", "10.0.0.2"))["encrypted"]
     assert not plan(host("a", A), host("b", B), encryption=False)["encrypted"]
+
+
+def test_the_paths_to_a_public_newcomer_are_tested_for_wireguard_unless_the_owner_has_declined_it() -> None:
+    member, declining = host("a", "10.0.0.1", member={}), host("a", "10.0.0.1", member={"encryption": "off"})
+    assert plan(member, host("b", B))["encrypted"]
+    assert not plan(member, host("b", "10.0.0.2"))["encrypted"]
+    assert not plan(declining, host("b", B))["encrypted"]
+    assert not plan(member, host("b", B), stored_encryption=["off"])["encrypted"]
 
 
 def judged(reports: dict[str, Any], on_link: list[str], outside: str = "", **options: Any) -> dict[str, list[str]]:

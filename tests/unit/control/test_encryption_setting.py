@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import random
 import re
 
@@ -9,9 +10,9 @@ import pytest
 from msgspec.structs import replace
 
 from swarm_agent.manager.control import cluster, encryption, levels
-from swarm_agent.manager.encryption_switch import EncryptionSwitch
+from swarm_agent.manager.encryption_switch import EncryptionSwitch, encrypt_before_join
 from swarm_agent.model.errors import FailedPrecondition, InvalidArgument
-from swarm_agent.model.levels import V0_6, V0_7
+from swarm_agent.model.levels import V0_6, V0_7, V0_11
 from swarm_agent.model.network.encryption import LABEL, WIREGUARD
 from swarm_agent.model.objects import (
     Cluster,
@@ -22,6 +23,7 @@ from swarm_agent.model.objects import (
     PluginDescription,
 )
 from swarm_agent.model.report.encryption_stages import EncryptionStage, HostEncryption
+from swarm_agent.model.report.host_use import MEMBER, HostUse
 from swarm_agent.model.specs import SwarmSpec
 from swarm_agent.status.encryption import problems
 from tests.memory_store import memory_store
@@ -35,7 +37,8 @@ def node(name, stage=OFF, *, able=True, state="ready", address="10.1.1.1", **tol
     plugins = [PluginDescription(type="Log", name="local"), *([WIREGUARD] if able else [])]
     report = None if stage is OFF else HostEncryption(stage=stage, **told)
     about = NodeDescription(hostname=name, engine=EngineDescription(plugins=plugins), encryption=report)
-    return Node(id=name, description=about, status=NodeStatus(state=state, addr=address))
+    status = NodeStatus(state=state, addr=address)
+    return Node(id=name, description=about, status=status, host_uses=[HostUse(MEMBER, address)])
 
 
 def cluster_at(stage, setting):
@@ -72,6 +75,7 @@ async def test_only_the_value_off_ends_it_and_a_broken_host_blocks_no_other_upda
     store = await store_with(node("a", able=False), stage=ON, setting="on")
     assert await set_labels(store, {"team": "b"}) == {LABEL: "on", "team": "b"}
     assert await set_labels(store, {LABEL: "off"}) == {LABEL: "off"}
+    assert await set_labels(store, {"team": "b"}) == {LABEL: "off", "team": "b"}
 
 
 @pytest.mark.parametrize(("stage", "setting"), [(ON, "on"), (OFF, "on"), (SENDING, "off")])
@@ -160,3 +164,71 @@ async def test_the_report_warns_of_clear_text_on_a_public_address():
     assert re.search(rf"clear text .* b \({PUBLIC}\)", encryption.report((await store_with(*hosts)).view()).warning)
     assert not encryption.report((await store_with(hosts[1])).view()).warning
     assert not encryption.report((await store_with(*hosts, setting="on")).view()).warning
+
+
+def setting_of(store):
+    return store.view().cluster().spec.labels.get(LABEL, "")
+
+
+async def confirm_stages(store, name):
+    """Play the leader's loop, and a host that applies each stage."""
+    while True:
+        await EncryptionSwitch(store).reconcile()
+        told = node(name, store.view().cluster().encryption).description
+        await store.update(lambda tx, told=told: tx.update(replace(tx.get(Node, name), description=told)))
+        await asyncio.sleep(1)
+
+
+@pytest.mark.parametrize(("member", "joining"), [("10.1.1.1", PUBLIC), (PUBLIC, "10.1.1.2")])
+async def test_a_join_over_the_internet_waits_until_the_members_encrypt(member, joining):
+    store = await store_with(node("a", address=member))
+    host = asyncio.create_task(confirm_stages(store, "a"))
+    await encrypt_before_join(store, node("b", address=joining), "")
+    host.cancel()
+    assert setting_of(store) == "on" and store.view().cluster().encryption.sends
+
+
+@pytest.mark.parametrize(("setting", "address"), [("off", PUBLIC), ("", "10.1.1.2")])
+async def test_a_private_join_and_the_owners_choice_need_no_encryption(setting, address):
+    store = await store_with(node("a", able=False), setting=setting)
+    await encrypt_before_join(store, node("b", address=address), LACKING)
+    assert setting_of(store) == setting
+
+
+@pytest.mark.parametrize(("able", "lacking", "reason"), [(False, "", "a cannot encrypt"), (True, LACKING, LACKING)])
+async def test_a_public_host_is_refused_if_any_host_cannot_encrypt(able, lacking, reason):
+    store = await store_with(node("a", able=able))
+    with pytest.raises(FailedPrecondition, match=f"{PUBLIC}.*{reason}.*`swarm encryption off`"):
+        await encrypt_before_join(store, node("b", address=PUBLIC), lacking)
+    assert setting_of(store) == ""
+
+
+async def test_a_public_host_is_refused_while_the_members_do_not_reach_each_other_by_wireguard():
+    hosts = node("a", PREPARED, silent=["10.1.1.2"]), node("b", PREPARED, address="10.1.1.2")
+    store = await store_with(*hosts, stage=PREPARED, setting="on")
+    with pytest.raises(FailedPrecondition, match="4790/udp"):
+        await encrypt_before_join(store, node("c", address=PUBLIC), "")
+
+
+@pytest.mark.parametrize(
+    ("other", "setting", "level", "expected"),
+    [
+        (node("b", address=PUBLIC), "", V0_11, "on"),
+        (node("b", address=PUBLIC), "off", V0_11, "off"),
+        (node("b", address=PUBLIC), "", V0_7, ""),  # an upgrade is under way
+        (node("b", address=PUBLIC, able=False), "", V0_11, ""),
+        (node("b", address="10.1.1.2"), "", V0_11, ""),
+        (replace(node("b", address="10.1.1.2"), status=NodeStatus(state="ready", addr=PUBLIC)), "", V0_11, ""),
+    ],
+)
+async def test_the_leader_turns_it_on_when_a_members_data_path_is_public(other, setting, level, expected):
+    store = await store_with(node("a"), other, setting=setting, level=level)
+    await EncryptionSwitch(store).reconcile()
+    assert setting_of(store) == expected
+
+
+async def test_clear_text_that_nobody_has_chosen_is_a_problem():
+    hosts = node("a", able=False), node("b", address=PUBLIC)
+    [problem] = problems((await store_with(*hosts)).view())
+    assert (problem.name, problem.severity) == ("a", "bad")
+    assert not list(problems((await store_with(*hosts, setting="off")).view()))

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
@@ -11,20 +10,22 @@ from msgspec.structs import replace
 
 from swarm_agent.model.base import api_name
 from swarm_agent.model.errors import FailedPrecondition, InvalidArgument
+from swarm_agent.model.levels import V0_7, V0_11
 from swarm_agent.model.network.addresses import DEFAULT_DATA_PATH_PORT
 from swarm_agent.model.network.encryption import LABEL, OFF, ON, can_encrypt, wants_encryption
 from swarm_agent.model.objects import Cluster, Node
 from swarm_agent.model.report.encryption_stages import EncryptionStage, HostEncryption
 from swarm_agent.model.report.host_use import MEMBER
 from swarm_agent.model.specs import SwarmSpec
+from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
 from swarm_client.rules.address_choice import is_public
 
+from . import levels
 from .levels import MAX_NAMES, format_names
 
-log = logging.getLogger(__name__)
-
 REMEDY = "install the package wireguard-go, or use a kernel with WireGuard"
+_DECLINE = "To accept clear text instead, run `swarm encryption off`"
 
 
 # --- the setting ------------------------------------------------------------------------------------------------------
@@ -37,8 +38,8 @@ def check_value(labels: Mapping[str, str]) -> None:
 
 
 def with_stored_setting(spec: SwarmSpec, stored: SwarmSpec) -> SwarmSpec:
-    """Keep encryption on if a client replaces the labels without naming it. Only the value `off` ends it."""
-    return replace(spec, labels={LABEL: ON, **spec.labels}) if wants_encryption(stored.labels) else spec
+    """Keep the setting if a client replaces the labels without naming it."""
+    return replace(spec, labels={LABEL: stored.labels[LABEL], **spec.labels}) if LABEL in stored.labels else spec
 
 
 def check_change(view: Reader, labels: Mapping[str, str], stored: Mapping[str, str]) -> None:
@@ -69,12 +70,74 @@ def of_new_cluster(spec: SwarmSpec, address: str, lacking: str) -> SwarmSpec:
     """The spec of a new cluster whose first host has this data path address. Raises FailedPrecondition."""
     if lacking and wants_encryption(spec.labels):
         raise FailedPrecondition(f"cannot create an encrypted cluster, because {lacking}: {REMEDY}")
-    if LABEL in spec.labels or not is_public(address):
+    # `docker swarm init` has no flag to decline encryption, so it must not fail. One host sends nothing to others.
+    if LABEL in spec.labels or not is_public(address) or lacking:
         return spec
-    if lacking:  # `docker swarm init` has no flag to decline encryption, so it must not fail
-        log.warning("the cluster will send clear text from the public address %s, because %s", address, lacking)
-        return spec
+    return _turn_on(spec)
+
+
+def _turn_on(spec: SwarmSpec) -> SwarmSpec:
     return replace(spec, labels={**spec.labels, LABEL: ON})
+
+
+# --- public hosts -----------------------------------------------------------------------------------------------------
+
+
+def _list_public_paths(nodes: Iterable[Node]) -> list[str]:
+    """Return the public addresses that carry these nodes' container traffic."""
+    addresses = (use.subnet.partition("/")[0] for node in nodes for use in node.host_uses if use.kind == MEMBER)
+    return sorted(filter(is_public, addresses))
+
+
+def _is_exposed(cluster: Cluster, nodes: Sequence[Node]) -> bool:
+    """Return whether these hosts would send clear text over the internet, although nobody has chosen that."""
+    is_declined = cluster.spec.labels.get(LABEL) == OFF
+    return len(nodes) > 1 and not is_declined and not cluster.encryption.sends and bool(_list_public_paths(nodes))
+
+
+def protect_public_hosts(view: Reader) -> Cluster | None:
+    """Return the cluster with encryption turned on, if it has a public host, no setting, and hosts that can encrypt.
+
+    That covers a host that has changed its address, and a cluster of an earlier release."""
+    cluster, nodes = view.cluster(), view.all(Node)
+    if cluster is None or LABEL in cluster.spec.labels or levels.current(view) < V0_11:
+        return None
+    is_due = _is_exposed(cluster, nodes) and all(map(can_encrypt, nodes))
+    return replace(cluster, spec=_turn_on(cluster.spec)) if is_due else None
+
+
+def is_join_exposed(view: Reader, joining: Node) -> bool:
+    """Return whether this node must not join yet, because traffic would cross the internet in clear text."""
+    return _is_exposed(view.cluster() or Cluster(), [*view.all(Node), joining])
+
+
+def prepare_join(tx: Tx, joining: Node, lacking: str) -> None:
+    """Turn encryption on if the join needs it. Raises FailedPrecondition if a host cannot encrypt."""
+    check_joining(tx, lacking)
+    cluster = tx.cluster()
+    if cluster is None or wants_encryption(cluster.spec.labels) or not is_join_exposed(tx, joining):
+        return
+    levels.require(tx, V0_7, "the encryption that a public host needs")
+    reason = f"{lacking:.300}: {REMEDY}" if lacking else _refusal(tx.all(Node))
+    if reason:
+        raise FailedPrecondition(f"{_describe_need(tx, joining)}; {reason}. {_DECLINE}")
+    tx.update(replace(cluster, spec=_turn_on(cluster.spec)))
+
+
+def check_join_encrypted(view: Reader, joining: Node) -> None:
+    """Raise FailedPrecondition if the join needs encryption, and the members do not encrypt yet."""
+    if is_join_exposed(view, joining):
+        told = report(view)
+        reason = "; ".join(told.problems) or f"no confirmation from {format_names(told.waiting_for) or 'the leader'}"
+        raise FailedPrecondition(
+            f"{_describe_need(view, joining)}; encryption is still turning on ({reason}). "
+            f"Join again when `swarm encryption` shows that it is on. {_DECLINE}"
+        )
+
+
+def _describe_need(view: Reader, joining: Node) -> str:
+    public = format_names(_list_public_paths([*view.all(Node), joining]))
+    return f"the cluster needs encryption before this host joins, because traffic to {public} crosses the internet"
 
 
 # --- the stages -------------------------------------------------------------------------------------------------------
@@ -191,11 +254,15 @@ class EncryptionTrouble(NamedTuple):
 
 
 def troubles(view: Reader) -> Iterator[EncryptionTrouble]:
-    """The ready hosts that cannot encrypt, or cannot reach another host through WireGuard."""
-    nodes = view.all(Node)
-    port = ((view.cluster() or Cluster()).data_path_port or DEFAULT_DATA_PATH_PORT) + 1
+    """The hosts that must encrypt and cannot, and the ready ones that cannot reach another host through WireGuard."""
+    cluster, nodes = view.cluster() or Cluster(), view.all(Node)
+    port = (cluster.data_path_port or DEFAULT_DATA_PATH_PORT) + 1
+    is_needed = LABEL not in cluster.spec.labels and _is_exposed(cluster, nodes)
     for node in nodes:
         told, name = node.description.encryption, node.display_name
+        if is_needed and not can_encrypt(node):
+            text = f"containers' traffic crosses the internet in clear text, because {name} cannot encrypt"
+            yield EncryptionTrouble(node.id, name, text + _excuse(node), f"{REMEDY}. {_DECLINE}")
         if told is None or node.status.state != "ready":
             continue
         if told.problem:

@@ -23,6 +23,7 @@ class CertificateRequest(msgspec.Struct, frozen=True, kw_only=True):
     level: int = V0_4  # the agent's feature level; releases before 0.5 send none
     host_uses: list[HostUse] = []
     cannot_encrypt: str = ""  # why the host has no WireGuard
+    data_path: str = ""  # the address of its containers' traffic
 
     def __repr__(self) -> str:
         return redacted_repr(self)

@@ -14,6 +14,7 @@ from . import firewall_hosts, hostfacts
 from .swarm_client.api.answers import Json
 from .swarm_client.api.client import SOCKET, Client
 from .swarm_client.api.errors import ClientError
+from .swarm_client.operations.encryption import read_stored_setting
 from .swarm_client.resources.cluster import node_summary
 from .swarm_client.rules import address_choice
 
@@ -52,7 +53,9 @@ def membership() -> Json:
     found["rerouted_ports"] = [int(it) for it in re.findall(r" dport (\d+)", hostfacts.run(["ip", "rule"])[1])]
     if state.get("role") == "manager":
         with contextlib.suppress(ClientError):
-            found["nodes"] = [node_summary(it) for it in Client(_setting("socket", SOCKET), _PATIENCE).get("/nodes")]
+            client = Client(_setting("socket", SOCKET), _PATIENCE)
+            found["nodes"] = [node_summary(it) for it in client.get("/nodes")]
+            found["encryption"] = read_stored_setting(client.get("/swarm"))
     return found
 
 

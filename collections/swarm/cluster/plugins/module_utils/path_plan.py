@@ -16,7 +16,7 @@ from ansible.module_utils.parsing.convert_bool import boolean
 
 from .netcheck import ports_with
 from .swarm_client.api.answers import Json
-from .swarm_client.operations.encryption import choose_initial_setting
+from .swarm_client.operations.encryption import select_public
 from .swarm_client.rules.address_choice import choose_reachable_addresses, is_address
 
 Facts = Mapping[str, Json]
@@ -56,13 +56,15 @@ def _addresses(facts: Facts, candidates: Mapping[str, list[str]], surveys: Seque
     return choose_reachable_addresses(candidates, arrived, fallbacks)
 
 
-def _is_encrypted(facts: Facts, data_paths: Iterable[str], is_new: bool, settings: Json) -> bool:
+def _is_encrypted(facts: Facts, data_paths: Iterable[str], has_newcomer: bool, settings: Json) -> bool:
     """Whether VXLAN will travel inside WireGuard when the new hosts join."""
     port = ports_with(settings["ports"])["vxlan"]
     if any(port in own["membership"].get("rerouted_ports", ()) for own in facts.values()):
         return True
-    chosen = None if settings["encryption"] == "auto" else boolean(settings["encryption"], strict=False)
-    return bool(choose_initial_setting(chosen, data_paths) if is_new else chosen)
+    if settings["encryption"] != "auto":
+        return bool(boolean(settings["encryption"], strict=False))
+    stored = [*settings.get("stored_encryption", ()), *(own["membership"].get("encryption") for own in facts.values())]
+    return has_newcomer and "off" not in stored and bool(select_public(data_paths))
 
 
 def path_plan(all_facts: Facts, settings: Json, surveys: Sequence[Json] = ()) -> Json:
@@ -70,7 +72,7 @@ def path_plan(all_facts: Facts, settings: Json, surveys: Sequence[Json] = ()) ->
 
     `settings` has managers (of the inventory), nodes (as managers outside of the run list them), lost (hosts that
     dropped out of the run), all_pairs (whether members test each other too), outside_addresses (at which Ansible
-    reaches the hosts), ports and encryption.
+    reaches the hosts), ports, encryption, and stored_encryption (the setting, as managers outside of the run have it).
     """
     facts = {name: own for name, own in all_facts.items() if own["address"] or own["membership"]}
     members = {name: own["membership"] for name, own in facts.items() if own["membership"]}
@@ -116,7 +118,7 @@ def path_plan(all_facts: Facts, settings: Json, surveys: Sequence[Json] = ()) ->
         "absent": absent,
         "working": working,
         "managers": [*settings["managers"], *(node["hostname"] for node in outside if node["role"] == "manager")],
-        "encrypted": has_pairs and _is_encrypted(facts, paths, not members and not nodes, settings),
+        "encrypted": has_pairs and _is_encrypted(facts, paths, len(members) < len(facts), settings),
         "admitted": admitted(nodes.values()) | own_hosts,
         "is_complete": bool(nodes) or not (members or settings["lost"]),
         "notes": notes,

@@ -299,14 +299,14 @@ options:
       - A change restarts no task. The module waits until each host that is not down has confirmed it.
       - V(false) needs 4789/udp between the hosts. If they get no answer there, their traffic stops, and the module
         fails. The setting is not rolled back.
-      - If omitted, a new cluster is encrypted if this host's address or one of O(host_addresses) is public, and an
-        existing cluster stays as it is.
+      - If omitted, the cluster is encrypted as soon as a host has a public address, unless you have turned encryption
+        off.
     type: bool
     version_added: 0.7.0
   host_addresses:
     description:
-      - The data path addresses of the hosts that are to be members. See O(encryption). The module warns if one is
-        public and the cluster has no encryption.
+      - The data path addresses of the hosts that are to be members. If one is new, and any host is public, the module
+        turns O(encryption) on before that host joins.
     type: list
     elements: str
     default: []
@@ -485,6 +485,7 @@ class Cluster(LocalNode):
                 "(swarm_node, role manager), or leave the cluster first"
             )
         self._warn_about_fixed_settings(swarm.get("Cluster") or {})
+        self._choose_encryption()
         self._prepare_encryption()
         self._update(rotate=self.params["rotate_root"])
         self._confirm_encryption()
@@ -525,6 +526,16 @@ class Cluster(LocalNode):
             self._update(rotate=False)
         self._confirm_encryption()
 
+    def _choose_encryption(self):
+        """Turn an omitted option on if the hosts that are about to join need encryption."""
+        addresses, label = self.params["host_addresses"], label_settings.SETTINGS["encryption"].label
+        if self.params["encryption"] is not None or label in (self.params["labels"] or {}) or not addresses:
+            return
+        report = encryption.read_report(self.client)
+        is_needed = encryption.is_join_exposed(report, addresses) if report else encryption.select_public(addresses)
+        if is_needed:
+            self.params["encryption"] = True
+
     def _prepare_encryption(self):
         """Fail before any change if encryption is wanted and a host cannot encrypt."""
         if not self.params["encryption"]:
@@ -536,27 +547,23 @@ class Cluster(LocalNode):
         elif not report:
             raise ClientError(refusal)
         elif refusal:
-            for _waited in poll(min(NOTICE, self.wait_timeout)):  # afterwards, the cluster refuses the change itself
-                if not self.client.get(encryption.PATH)["Refusal"]:
-                    break
+            for _waited in poll(min(NOTICE, self.wait_timeout)):
+                if not (refusal := self.client.get(encryption.PATH)["Refusal"]):
+                    return
+            raise ClientError(f"{refusal}. To accept clear text, also over the internet, {Action.DECLINE_ENCRYPTION()}")
 
     def _confirm_encryption(self):
-        """Wait until the hosts do what the option says, and warn about clear text on public addresses."""
+        """Wait until the hosts do what the option says."""
         chosen = self.params["encryption"]
         if chosen is None and not self.params["host_addresses"]:
             return
         report = encryption.read_report(self.client)
         if not report:
-            if chosen is None and encryption.select_public(self.params["host_addresses"]):
-                self.warnings.append(f"containers' traffic crosses the internet in clear text: {TOO_OLD}")
             return
-        if chosen is not None:
-            report["Setting"] = "on" if chosen else "off"  # check mode has not stored it
-        self.warnings += filter(None, [encryption.describe_exposure(report, self.params["host_addresses"])])
         if chosen is None or self.check or report["Settled"]:
             self.warnings += report["Problems"]
             return
-        setting = report["Setting"]
+        setting = "on" if chosen else "off"
         report = encryption.await_setting(self.client, setting, self.wait_timeout)
         if obstacles := encryption.find_obstacles(report, setting):
             way_back = ", or turn encryption on again" if report["Blocked"] else ""

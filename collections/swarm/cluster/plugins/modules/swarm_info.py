@@ -96,6 +96,12 @@ leaderless:
   type: bool
   returned: failure
   sample: true
+encryption:
+  description: The encryption between hosts, V(on) or V(off). Empty on a worker, and if nobody has chosen.
+  type: str
+  returned: always
+  sample: "on"
+  version_added: 0.11.0
 node_ids:
   description: IDs of all nodes. Empty if the host is not a manager.
   type: list
@@ -157,6 +163,9 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.err
     Kind,
     Unreachable,
 )
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations.encryption import (
+    read_stored_setting,
+)
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.cluster import (
     manager_addrs,
     node_summary,
@@ -188,6 +197,7 @@ def gather(client, info, services):
         "node_addr": info.get("NodeAddr") or "",
         "manager_addrs": manager_addrs(info),
         "cluster_id": (info.get("Cluster") or {}).get("ID", ""),
+        "encryption": read_stored_setting(info.get("Cluster") or {}),
         "node_ids": [node["id"] for node in nodes],
         "nodes": sorted(nodes, key=lambda node: (node["hostname"], node["id"])),
         "routers": read_routers(client, listed),

@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from ..api.answers import Json
 from ..api.client import Client
 from ..api.polling import FOREVER, Tell, ignore, poll
-from ..rules.address_choice import is_public
+from ..rules.address_choice import is_address, is_public
 
 PATH = "/swarm-agent/v1/encryption"
 PROGRESS = 10.0  # seconds between the lines of a wait
@@ -16,6 +16,11 @@ PROGRESS = 10.0  # seconds between the lines of a wait
 def read_report(client: Client) -> Json:
     """Return the setting, and what each host does. It is empty if the agent is too old to encrypt all traffic."""
     return dict(client.find(PATH) or {})
+
+
+def read_stored_setting(cluster: Json) -> str:
+    """Return "on" or "off" from the cluster's object, or "" if nobody has chosen."""
+    return str(((cluster.get("Spec") or {}).get("Labels") or {}).get("swarm.encryption", ""))
 
 
 def select_public(addresses: Iterable[str]) -> list[str]:
@@ -28,20 +33,12 @@ def choose_initial_setting(chosen: bool | None, addresses: Iterable[str]) -> boo
     return True if chosen is None and select_public(addresses) else chosen
 
 
-def describe_exposure(report: Json, addresses: Iterable[str]) -> str:
-    """Return a warning if hosts at these addresses would use the internet unencrypted, or "".
-
-    If the user has turned encryption off, the warning covers only new hosts."""
+def is_join_exposed(report: Json, addresses: Iterable[str]) -> bool:
+    """Return whether the new hosts among these data path addresses must wait until the cluster encrypts."""
     members = {node["Address"] for node in report["Nodes"]}
-    hosts = members | set(addresses)
-    exposed = select_public(sorted(hosts - members if report["Setting"] else hosts))
-    if report["Setting"] == "on" or len(hosts) < 2 or not exposed:
-        return ""
-    return (
-        f"this cluster does not encrypt the traffic between its hosts, so containers' traffic to {', '.join(exposed)} "
-        "crosses the internet in clear text. Run `swarm encryption on`, or set swarm_cluster_encryption to true. "
-        "That restarts no task."
-    )
+    new = set(filter(is_address, addresses)) - members
+    is_clear = report["Setting"] != "off" and report["Stage"] not in ("sending", "on")
+    return is_clear and bool(new) and bool(select_public(members | new))
 
 
 def find_obstacles(report: Json, setting: str) -> str:

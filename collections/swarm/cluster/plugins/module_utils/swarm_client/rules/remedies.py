@@ -44,6 +44,11 @@ class Action(enum.Enum):
     # Options of the same run.
     ABANDON_VOLUMES = "--abandon-volumes", "-e swarm_abandon_volumes=true"
     ACCEPT_COSTS = "--accept {}", "-e swarm_reboot_accept={}"
+    ACCEPT_DRAIN = "add --accept {}", "set accept, or in a playbook add -e swarm_drain_accept={}"
+    DECLINE_ENCRYPTION = (
+        "run `swarm encryption off`",
+        "set encryption (in a playbook, swarm_cluster_encryption) to false",
+    )
     ALLOW_MIX = "--allow-mix", "allow_mix (in a playbook, -e swarm_allow_mix=true)"
     DROP_WRITES = "add --drop-writes", "set drop_writes, or in a playbook add -e swarm_drop_writes=true"
     IGNORE_SERVICE = "--ignore-service {}", "-e swarm_reboot_ignore_services={}"

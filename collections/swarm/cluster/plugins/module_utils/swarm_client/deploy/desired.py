@@ -45,6 +45,15 @@ def parse_environment(entries: Sequence[str] | None) -> dict[str, str]:
     return dict(entry.replace(BRACES, "{{").partition("=")[::2] for entry in entries or [])
 
 
+class SecretFile(TypedDict):
+    """A file with secrets in a service's image, or in a folder that it may serve."""
+
+    subject: str
+    fact: str
+    remedy: str
+    is_withheld: bool  # the service does not get it
+
+
 class Step(TypedDict):
     """What a deployment must know about a service, beyond its options."""
 
@@ -66,6 +75,7 @@ class Step(TypedDict):
     ipv4_ports: NotRequired[list[str]]  # those that it names only with IPv4 addresses, as 8080:80/tcp
     blank_env_files: NotRequired[dict[str, str]]  # a message for each env file that has no text
     replaced_env_files: NotRequired[dict[str, str]]  # the same for each missing one that has been imported
+    secret_files: NotRequired[list[SecretFile]]
     read_only: NotRequired[list[str]]  # the targets that the file mounts with :ro
     places: dict[str, str]  # FILE:LINE: KEY for fields of its spec; "" has the service's own
 

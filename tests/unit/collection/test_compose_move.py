@@ -320,6 +320,16 @@ def test_the_command_and_the_ports_are_compared(tmp_path, changes, lost):
     assert Planned(tmp_path, app, old).words == [f"move-setting:app.{it}" for it in lost]
 
 
+@pytest.mark.parametrize(
+    ("address", "port", "words"),
+    [("", "6379:6379", ["loopback:app:6379"]), ("", "0.0.0.0:6379:6379", []), ("127.0.0.1", "6379:6379", [])],
+)
+def test_a_port_of_a_database_that_was_public_closes_only_with_consent(tmp_path, address, port, words):
+    old = container()
+    old.inspected["HostConfig"]["PortBindings"] = {"6379/tcp": [{"HostIp": address, "HostPort": "6379"}]}
+    assert Planned(tmp_path, {"ports": [port]}, old).words == words
+
+
 @pytest.mark.parametrize(("files", "lacking"), [(["new.yaml"], ["prod.yaml"]), (["new.yaml", "etc/prod.yaml"], [])])
 def test_an_override_file_of_the_server_is_missed(files, lacking):
     old = container()

@@ -14,6 +14,7 @@ from swarm_agent.node.introspection import Introspection
 from tests.unit.api.kit import make_node
 
 from .test_history import shop  # noqa: F401
+from .test_other_machines import team  # noqa: F401
 
 QUICK = {"wait": False, "resolve_image": "never"}
 ROUTE = {"swarm.http.host": "shop.test", "swarm.http.port": "80"}
@@ -27,6 +28,16 @@ PROJECTS = {
         ["shop_api"],
         {"api": {"image": "a", "stop_grace_period": "1m", "ports": ["81:80"]}},
         {"api": {"image": "a", "stop_grace_period": "1m"}, "front": {"image": "a", "ports": ["82:80"]}},
+    ),
+    "open_risky_ports": (
+        ["5432 of shop_db"],
+        {"db": {**POSTGRES, "ports": ["0.0.0.0:5432:5432"]}},
+        {"db": {**POSTGRES, "ports": ["5432:5432"]}, "front": {"image": "a", "ports": ["82:80"]}},
+    ),
+    "empty_signing_keys": (
+        ["SECRET_KEY of shop_api"],
+        {"api": {"image": "a", "environment": {"SECRET_KEY": "", "NOTE": ""}}},
+        {"api": {"image": "a", "environment": {"SECRET_KEY": "set", "NOTE": ""}}},
     ),
     "whole_releases": (["shop"], {"api": {"image": "a"}}, {}),
     "probed_routes": (
@@ -122,14 +133,21 @@ async def test_secrets_and_configs_of_earlier_modules_are_named(upgraded, module
     assert (await find("unlabelled_versions"), await find("secrets_of_docker_secret")) == (["old_v1"], ["peer"])
 
 
-async def test_previews_and_removed_stacks_are_named_by_their_variables(shop, find):  # noqa: F811
-    await shop.deploy(1, environment={"SECRET_KEY": "", "NOTE": ""})
+async def test_a_removed_stack_is_named_by_its_variables(shop, find):  # noqa: F811
+    await shop.deploy(1)
     await shop("preview set shop --domain preview.test")
     for stack in ("shop", "shop-previews", "gone"):
         await shop(f"-p {stack} env set A=b")
-    assert await find("expiring_variables") == ["gone"] and not await find("empty_signing_keys")
-    await shop("deploy --preview a --allow untracked:key")
-    assert await find("empty_signing_keys") == ["SECRET_KEY of shop--a_web"]
+    assert await find("expiring_variables") == ["gone"]
+
+
+async def test_an_untracked_override_file_is_named(shop, team, find):  # noqa: F811
+    team.commit()
+    team.enter("admin", files={"compose.override.yaml": "services: {web: {user: dev}}"})
+    await shop("deploy -f compose.yaml")
+    assert await find("untracked_overrides") == []
+    await shop("deploy --allow local:compose.override.yaml")
+    assert await find("untracked_overrides") == ["compose.override.yaml of shop"]
 
 
 async def test_only_an_offsite_copy_in_a_bucket_is_named(upgraded, find, monkeypatch):

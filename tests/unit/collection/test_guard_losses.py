@@ -9,8 +9,10 @@ from swarm_agent.manager.control.routes import route_owner
 from swarm_agent.model import levels
 from swarm_client.api.errors import ClientError
 from swarm_client.deploy import reviewing
+from swarm_client.deploy.changes import DeclareService, Plan
 from swarm_client.deploy.phases import confirming
 from swarm_client.deploy.progress import FAILED, READY, Status, Watch
+from swarm_client.deploy.state import State
 from swarm_client.deploy.traffic import guards
 from swarm_client.resources import volumes
 from swarm_client.resources.service import Services
@@ -51,11 +53,36 @@ def test_a_guard_is_lost_where_an_address_is_served_without_it(before, after, lo
 
 
 @pytest.mark.parametrize("mode", ["stack", "compose"])
-async def test_a_plan_names_the_guard_that_it_removes(upgraded, project, stack, mode):
+async def test_a_dropped_guard_needs_consent_once(upgraded, project, stack, mode):
     (project / "compose.yaml").write_text(GUARDED)
     assert "the guard" not in str(await stack(mode))
     (project / "compose.yaml").write_text(OPEN)
-    assert "shop_app loses the guard swarm.http.allow at a.test/" in str(await stack(mode, check=True))
+    refused = await stack(mode, allow_older=True)
+    assert refused["failed"] and "shop_app loses the guard swarm.http.allow at a.test/" in refused["msg"]
+    assert (await stack(mode, allow=["open:shop_app:swarm.http.allow"]))["changed"]
+    assert (await stack(mode))["actions"] == []
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "needs_consent"),
+    [
+        ("allow=::1", "", True),
+        ("allow=::1", "basic_auth=staff", True),
+        ("basic_auth=staff", "forward_auth=none", True),
+        (ADMIN, "", True),
+        ("allow=::1", "allow=none", False),
+        ("allow=::1", "allow=0.0.0.0/0", False),
+        ("allow=::1", "allow=::1 routes.x.path=/health routes.x.allow=none", False),
+        ("basic_auth=staff", "forward_auth=http://login/", False),
+    ],
+)
+@pytest.mark.parametrize("is_down", [False, True])
+def test_a_guard_that_the_file_turns_off_needs_no_consent(before, after, needs_consent, is_down):
+    former = {"Spec": {"Name": "shop_app", **spec(before)}}
+    change = DeclareService("app", "shop_app", spec(after), None if is_down else former, {}, {})
+    state = State("shop", departed={"shop_app": former} if is_down else {})
+    [finding] = guards.check_dropped_guards(state, Plan([change]), is_preview=False)
+    assert finding.stops == needs_consent
 
 
 @pytest.mark.parametrize("is_stored", [False, True])

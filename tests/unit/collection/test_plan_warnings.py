@@ -14,7 +14,7 @@ services:
   app:
     image: app:1
     deploy: {replicas: 0}  # so the command need not wait for a task
-    ports: ["8080:80"]
+    ports: ["0.0.0.0:8080:80"]
     labels:
       swarm.http.host: a.test
       swarm.http.forward_auth: http://login/verify

@@ -1,10 +1,12 @@
-"""A plan lists the ports that become public, and warns about those of databases."""
+"""A plan lists the ports that become public. Those of databases and of guarded routes stay on the loopback address."""
 
 import pytest
 
+from swarm_agent.model.objects import Service
+from swarm_agent.model.service.extensions import port_addresses
 from swarm_client.deploy.rollback import plan_rollback
 from swarm_client.deploy.state import State
-from swarm_client.deploy.traffic.public_ports import check_reopened_databases
+from swarm_client.deploy.traffic.loopback import check_reopened_ports
 from tests.unit.collection.test_deploy import command, project, stack
 
 __all__ = ["command", "project", "stack"]
@@ -12,8 +14,8 @@ __all__ = ["command", "project", "stack"]
 LIMITED = "ports: ['81:80']\n    labels: {{swarm.publish.addresses: {}}}"
 
 
-def write(project, keys):
-    (project / "compose.yaml").write_text(f"services:\n  db:\n    image: db:1\n    restart: always\n    {keys}\n")
+def write(project, keys, image="db:1"):
+    (project / "compose.yaml").write_text(f"services:\n  db:\n    image: {image}\n    restart: always\n    {keys}\n")
 
 
 def opened(output):
@@ -57,31 +59,84 @@ async def test_a_port_that_loses_its_address_becomes_public(upgraded, project, s
     assert opened((await command("--dry-run"))[1]) == ["port 81/tcp of db, on every host."]
 
 
+def route(*labels, ports="'8080:80'"):
+    listed = ", ".join(f"swarm.http.{it}" for it in ("host=a.test", *labels))
+    return f"ports: [{ports}]\n    deploy: {{labels: [{listed}]}}"
+
+
+def list_public_targets(cluster):
+    """Return the ports that the agents open on all addresses."""
+    [service] = cluster.store.view().all(Service)
+    endpoint = service.spec.endpoint_spec
+    return [it.target_port for it in endpoint.ports if not port_addresses(service.spec.labels, endpoint, it)]
+
+
+GUARD = "allow=192.0.2.1"
+PORTS = [
+    ("db:1", "ports: ['5432:5432']", []),
+    ("db:1", "ports: ['15432:5432', '8080:80']", [80]),
+    ("db:1", "ports: ['6379']", []),
+    ("db:1", "ports: ['127.0.0.1:5432:5432', '5433:5432']", []),
+    ("db:1", "ports: ['0.0.0.0:5432:5432', '6379:6379']", [5432]),
+    ("db:1", "ports: ['[::]:5432:5432']", [5432]),
+    ("db:1", "ports: [{target: 80, published: 81, host_ip: 127.0.0.1}, {target: 82, published: 82}]", [82]),
+    ("db:1", "ports: ['5432:5432/udp']", [5432]),
+    ("db:1", "ports: ['8086:80']", [80]),
+    ("redis:8", "ports: ['6380:6380']", []),
+    ("clickhouse/clickhouse-server", "ports: ['8123:8123']", []),
+    ("mongo-express", "ports: ['8081:8081']", [8081]),
+    ("eclipse-mosquitto", "ports: ['1883:1883']", [1883]),
+    ("app:1", route(), [80]),
+    ("app:1", route(GUARD), []),
+    ("app:1", route("allow=none"), [80]),
+    ("app:1", route(GUARD, ports="'0.0.0.0:8080:80'"), [80]),
+    ("app:1", route(GUARD, "port=80", ports="'8080:80', '2222:22'"), [22]),
+    ("app:1", route("port=80", "routes.a.path=/admin", f"routes.a.{GUARD}"), []),
+    ("app:1", route("port=80", "routes.a.host=b.test", "routes.a.port=81", f"routes.a.{GUARD}"), [80]),
+]
+
+
 @pytest.mark.parametrize("mode", ["stack", "compose"])
-@pytest.mark.parametrize("port", ["5432:5432", "15432:5432", "5432"])
-async def test_a_plan_that_changes_a_database_warns_about_its_port(upgraded, project, stack, mode, port):
-    write(project, f"ports: ['{port}']")
-    for check in (True, False):
-        [warning] = [it for it in map(str, (await stack(mode, check=check))["warnings"]) if "PostgreSQL" in it]
-        assert "compose.yaml:5" in warning and "`swarm forward db 5432`" in warning
-    assert "PostgreSQL" not in str((await stack(mode)).get("warnings"))
+@pytest.mark.parametrize(("image", "keys", "public"), PORTS)
+async def test_a_risky_port_is_public_only_with_an_address(upgraded, project, stack, mode, image, keys, public):
+    write(project, keys, image)
+    assert not (await stack(mode)).get("failed")
+    assert list_public_targets(upgraded) == public
+    assert (await stack(mode))["actions"] == []
 
 
-@pytest.mark.parametrize("port", ["127.0.0.1:5432:5432", "0.0.0.0:5432:5432", "5432:5432/udp", "8080:80"])
-async def test_the_advice_ends_the_warning(upgraded, project, stack, command, port):
-    write(project, "ports: ['5432:5432']")
-    await stack()
-    write(project, f"ports: ['{port}']")
+async def test_the_plan_says_once_that_a_port_is_limited(upgraded, project, stack, command):
+    write(project, route(GUARD))
     code, output = await command("--dry-run")
-    assert code == 0 and "open to everyone" not in output
+    assert code == 0 and '"0.0.0.0:8080:80"' in output and not opened(output) and "also publishes" not in output
+    await stack()
+    write(project, f"{route(GUARD)}\n    hostname: other")
+    assert "0.0.0.0" not in (await command("--dry-run"))[1]
 
 
-async def test_the_advice_for_a_port_in_host_mode_keeps_that_mode(upgraded, project, command):
+@pytest.mark.parametrize("mode", ["stack", "compose"])
+@pytest.mark.parametrize(
+    ("before", "after", "target"),
+    [("ports: ['0.0.0.0:5432:5432']", "ports: ['5432:5432']", 5432), (route(), route(GUARD), 80)],
+)
+async def test_a_public_port_closes_only_with_consent(upgraded, project, stack, mode, before, after, target):
+    write(project, before)
+    await stack(mode)
+    write(project, after)
+    assert f"--allow loopback:db:{target}" in (await stack(mode))["msg"]
+    assert list_public_targets(upgraded) == [target]
+    await stack(mode, allow=[f"loopback:db:{target}"])
+    assert list_public_targets(upgraded) == []
+    assert (await stack(mode))["actions"] == []
+
+
+async def test_a_port_in_host_mode_needs_an_address(upgraded, project, command):
     write(project, "ports: [{target: 5432, published: 5432, mode: host}]")
-    assert "add host_ip: 0.0.0.0" in (await command("--dry-run"))[1]
+    code, output = await command("--dry-run")
+    assert code and "add host_ip: 0.0.0.0" in output
     write(project, "ports: [{target: 5432, published: 5432, mode: host, host_ip: 0.0.0.0}]")
     code, output = await command("--dry-run")
-    assert code == 0 and "open to everyone" not in output and "on each host with a task" in output
+    assert code == 0 and "on each host with a task" in output
 
 
 def test_a_rollback_says_what_it_opens_again():
@@ -97,4 +152,4 @@ def test_a_rollback_says_what_it_opens_again():
 
     plan = plan_rollback(State("shop", all_services=[service()]), {"shop_db": service(6379)})
     assert "Becomes public: port 6379/tcp of db, on every host." in plan.notes
-    assert ["Redis" in it.fact for it in check_reopened_databases(plan)] == [True]
+    assert ["Redis" in it.fact for it in check_reopened_ports(plan)] == [True]

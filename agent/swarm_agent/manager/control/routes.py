@@ -26,7 +26,7 @@ from swarm_agent.model.routing.routes import Routing
 from swarm_agent.model.routing.versions import list_versions
 from swarm_agent.model.service.constraints import node_satisfies
 from swarm_agent.model.service.depends_on import STACK
-from swarm_agent.model.service.extensions import publish_nodes
+from swarm_agent.model.service.extensions import port_addresses, publish_nodes
 from swarm_agent.model.specs import PortConfig, ServiceSpec
 from swarm_agent.model.times import parse_rfc3339
 from swarm_agent.store.tx import Tx
@@ -190,6 +190,7 @@ def guard_warnings(view: Reader, spec: ServiceSpec, wanted: Routing) -> list[str
     by_port = [
         f"service {spec.name} also publishes its port {port.target_port}, where the guards of its routes do not apply"
         for port in _bypasses(spec, wanted)
+        if port_addresses(spec.labels, spec.endpoint_spec, port) != ("127.0.0.1/32",)
     ]
     by_name = [
         f"service {spec.name} also serves {way.guarded} as {way.other}, without its guard {' and '.join(way.guards)}"

@@ -15,19 +15,21 @@ from .swarm_client.api.levels import PATH as LEVEL_PATH
 from .swarm_client.api.objects import list_blobs, list_nodes, list_services
 from .swarm_client.api.parts import container_of, image_of, labels_of, ports_of, replicas_of, restart_policy_of
 from .swarm_client.api.schema import ServiceSpec
+from .swarm_client.deploy.checks.machine import find_untracked_override
 from .swarm_client.deploy.data.stores import is_database
-from .swarm_client.deploy.desired import COMPOSE_LABEL, DEPENDS_ON
+from .swarm_client.deploy.desired import COMPOSE_LABEL, DEPENDS_ON, parse_environment
 from .swarm_client.deploy.state import list_mounts
+from .swarm_client.deploy.traffic.loopback import find_open_ports
 from .swarm_client.operations import offsite
-from .swarm_client.resources import blobs
-from .swarm_client.resources.previews import list_setups
+from .swarm_client.resources import blobs, history
 from .swarm_client.resources.registry_logins import HUB, LOGIN_LABEL, parse_registry
 from .swarm_client.resources.stack_variables import list_variables
+from .swarm_client.resources.volumes import read_feature_level
 from .swarm_client.rules import job_labels, levels, programs
 from .swarm_client.rules.folders import is_inside
 from .swarm_client.rules.preview_names import HOST_LABEL, SET_SUFFIX
-from .swarm_client.rules.preview_risks import is_signing_key
 from .swarm_client.rules.route_labels import group_by_route
+from .swarm_client.rules.signing_keys import is_signing_key
 from .swarm_client.rules.values import SECOND
 from .swarm_client.rules.words import split_list
 
@@ -77,6 +79,44 @@ DUTIES: DutyTable[Cluster] = DutyTable()
 
 
 @DUTIES.add(
+    "0.11",
+    AFTER,
+    "This port is public, and leads to a database or bypasses a guard. The next `swarm deploy` or swarm_stack asks "
+    "before it limits the port to 127.0.0.1. To keep it public, write 0.0.0.0: before it in the file.",
+)
+def find_open_risky_ports(cluster: Cluster) -> Iterator[str]:
+    for spec in filter(_stack_of, cluster.services):
+        yield from (f"{port.published or port.target} of {spec['Name']}" for port in find_open_ports(spec))
+
+
+@DUTIES.add(
+    "0.11",
+    AFTER,
+    "This variable is empty, so visitors may be able to sign in as anybody, and the next deployment stops. Give it a "
+    "value. If the program needs none, write ${NAME:-} in the file.",
+)
+def find_empty_signing_keys(cluster: Cluster) -> Iterator[str]:
+    for spec in filter(_stack_of, cluster.services):
+        short = spec["Name"].removeprefix(f"{_stack_of(spec)}_")
+        for name, value in parse_environment(container_of(spec).get("Env")).items():
+            if not value.strip() and is_signing_key(name, short, image_of(spec)):
+                yield f"{name} of {spec['Name']}"
+
+
+@DUTIES.add(
+    "0.11",
+    AFTER,
+    "Git does not track this override file, so the next deployment asks once whether it belongs on the cluster.",
+)
+def find_untracked_overrides(cluster: Cluster) -> Iterator[str]:
+    level = read_feature_level(cluster.client)
+    for stack in set(map(_stack_of, cluster.project_services)):
+        for entry in history.read_history(cluster.client, stack, level)[-1:]:
+            if override := find_untracked_override(entry):
+                yield f"{override} of {stack}"
+
+
+@DUTIES.add(
     "0.10",
     AFTER,
     "The cluster has stored a login for Docker Hub, also if the image is public. If it came from Docker Desktop, "
@@ -113,21 +153,6 @@ def find_long_stops(cluster: Cluster) -> Iterator[str]:
     for spec in cluster.services:
         if (container_of(spec).get("StopGracePeriod") or 0) > DEFAULT_GRACE and (ports_of(spec) or _has_route(spec)):
             yield spec["Name"]
-
-
-@DUTIES.add(
-    "0.10",
-    AFTER,
-    "This variable of a preview is empty, so visitors may be able to sign in as anybody, and new previews are refused. "
-    "Store a value for the project's previews; see docs/how-to/previews.md.",
-)
-def find_empty_signing_keys(cluster: Cluster) -> Iterator[str]:
-    previews = {preview["Stack"] for setup in list_setups(cluster.client) for preview in setup["Previews"]}
-    for spec in (it for it in cluster.services if _stack_of(it) in previews):
-        for entry in container_of(spec).get("Env") or ():
-            name, _sign, value = entry.partition("=")
-            if is_signing_key(name) and not value:
-                yield f"{name} of {spec['Name']}"
 
 
 @DUTIES.add(

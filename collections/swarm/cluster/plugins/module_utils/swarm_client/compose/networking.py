@@ -5,13 +5,14 @@ from __future__ import annotations
 from typing import Any
 
 from ..api.answers import Json
+from ..resources.publications import ADDRESSES, BOUND_PORTS
 from ..resources.routes import HOST_LABEL
 from ..rules import ipv6_ports
+from ..rules.route_labels import ROUTED_PORT
 from .nodes import Node
 from .objects import Objects
 from .short_syntax import parse_port_range
 
-ADDRESSES, BOUND_PORTS, ROUTED_PORT = "swarm.publish.addresses", "swarm.publish.ports", "swarm.http.port"
 _EVERYWHERE = (None, "0.0.0.0", "::")
 
 
@@ -69,7 +70,7 @@ def translate_ports(service: Node, objects: Objects) -> tuple[list[Json], dict[s
             key = port["published_port"], port["target_port"], port["protocol"], port["mode"]
             ports[key] = port
             addresses.setdefault(key, set()).add(address)
-    label = _make_addresses_label(service, addresses, objects)
+    label = _make_addresses_label(service, addresses)
     return sorted(ports.values(), key=lambda port: (port["published_port"] or 0, port["target_port"])), label
 
 
@@ -82,6 +83,13 @@ def list_ipv4_ports(service: Node) -> list[str]:
             name = ipv6_ports.format_port(port["published_port"], port["target_port"], port["protocol"])
             (ipv6 if item.get("host_ip") in (None, "::") else ipv4).add(name)
     return sorted(ipv4 - ipv6)
+
+
+def list_opened_ports(service: Node) -> list[str]:
+    """Return the ports for which the file writes an address that stands for all, such as 0.0.0.0."""
+    opened = [item for item in service["ports"] if item["host_ip"] and item.get("host_ip") in _EVERYWHERE]
+    ports = [port for item in opened for port in _expand_port_range(item)]
+    return [ipv6_ports.format_port(it["published_port"], it["target_port"], it["protocol"]) for it in ports]
 
 
 def _expand_port_range(item: Node) -> list[Json]:
@@ -104,32 +112,24 @@ def _read_host_address(item: Node, objects: Objects) -> str:
     return str(address)
 
 
-def _make_addresses_label(service: Node, by_port: dict[tuple[Any, ...], set[str]], objects: Objects) -> dict[str, str]:
+def _make_addresses_label(service: Node, by_port: dict[tuple[Any, ...], set[str]]) -> dict[str, str]:
     addresses = list(by_port.values())
     limited = [item for item in service["ports"] if item.get("host_ip") not in _EVERYWHERE]
     if not limited or all("" in one for one in addresses):
         return {}
-    is_lenient = objects.stack_file and not any(item.text for item in limited)  # as docker stack deploy accepts it
     if any(item.get("mode") == "host" for item in limited):
-        problem = "a port with mode: host is open on all addresses; remove the mode or the address"
-    elif any(":" in address for one in addresses for address in one):
-        problem = "a port can be limited only to IPv4 addresses; write one, or remove the address"
-    elif all(one == addresses[0] for one in addresses):
+        raise limited[0].make_error("a port with mode: host is open on all addresses; remove the mode or the address")
+    if any(":" in address for one in addresses for address in one):
+        raise limited[0].make_error("a port can be limited only to IPv4 addresses; write one, or remove the address")
+    if all(one == addresses[0] for one in addresses):
         return {ADDRESSES: ",".join(sorted(addresses[0]))}
-    elif is_lenient:
-        problem = "for ports with different addresses, write ADDRESS:PUBLISHED:TARGET"
-    else:
-        bound = {port: own for port, own in by_port.items() if "" not in own}
-        entries = [
-            f"{address}:{published or ''}:{target}/{protocol}"
-            for (published, target, protocol, _mode), own in bound.items()
-            for address in own
-        ]
-        return {BOUND_PORTS: ",".join(sorted(entries))}
-    if is_lenient:
-        objects.findings.warn(limited[0], f"host_ip has no effect, and the port is open on ALL addresses: {problem}")
-        return {}
-    raise limited[0].make_error(problem)
+    bound = {port: own for port, own in by_port.items() if "" not in own}
+    entries = [
+        f"{address}:{published or ''}:{target}/{protocol}"
+        for (published, target, protocol, _mode), own in bound.items()
+        for address in own
+    ]
+    return {BOUND_PORTS: ",".join(sorted(entries))}
 
 
 def check_published_once(services: Node, objects: Objects) -> None:

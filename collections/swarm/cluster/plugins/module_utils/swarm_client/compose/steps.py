@@ -7,7 +7,7 @@ from typing import Any
 
 from ..deploy.desired import Step
 from .mounts import is_plain_volume, is_tied_to_host
-from .networking import list_ipv4_ports
+from .networking import list_ipv4_ports, list_opened_ports
 from .nodes import Node
 from .order import read_links, to_cluster_name
 
@@ -63,7 +63,7 @@ def make_step(
         # The project's own have the stack's label.
         external=[mount["source"] for mount in params["mounts"] if is_plain_volume(mount) and "labels" not in mount],
         local=local,
-        addressed_ports=[item.get("target") for item in service["ports"] if item.get("host_ip")],
+        opened_ports=list_opened_ports(service),
         ipv4_ports=list_ipv4_ports(service),
         places=_locate_fields(service),
     )

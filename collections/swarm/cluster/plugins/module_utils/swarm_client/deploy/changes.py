@@ -153,6 +153,7 @@ class Plan:
     unread: list[str] = field(default_factory=list)  # services whose image no host has
     notes: list[str] = field(default_factory=list)
     findings: list[Finding] = field(default_factory=list)
+    lasting: list[str] = field(default_factory=list)  # the words of the consents that later deployments inherit
     confidential: dict[str, str] = field(default_factory=dict, repr=False)  # stored values to keep out of quoted logs
 
     def list_notes(self) -> list[str]:

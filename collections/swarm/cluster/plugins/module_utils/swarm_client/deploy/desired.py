@@ -71,7 +71,7 @@ class Step(TypedDict):
     differences: NotRequired[list[str]]  # the rows of rules/compose_differences.py that its keys reveal
     restarts_with: NotRequired[list[str]]  # its dependencies with `restart: true`
     failure_action: NotRequired[str]  # only if the file states it
-    addressed_ports: NotRequired[list[int]]  # the targets of the ports whose address the file names
+    opened_ports: NotRequired[list[str]]  # the ports that the file writes with 0.0.0.0 or [::], as 8080:80/tcp
     ipv4_ports: NotRequired[list[str]]  # those that it names only with IPv4 addresses, as 8080:80/tcp
     blank_env_files: NotRequired[dict[str, str]]  # a message for each env file that has no text
     replaced_env_files: NotRequired[dict[str, str]]  # the same for each missing one that has been imported

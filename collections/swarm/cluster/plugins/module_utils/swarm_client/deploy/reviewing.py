@@ -23,11 +23,13 @@ from .checks import (
     emptied,
     former_name,
     hosts_in_use,
+    lasting,
     local_images,
     machine,
     neighbours,
     ownership,
     previews,
+    signing_keys,
     subnets,
     unlike_compose,
     uploads,
@@ -64,6 +66,7 @@ def check_plan(review: Review, consent: Consent, warnings: list[str]) -> None:
     variables.review_variables(desired, plan)
     for finding in _run_checks(review):  # a later check sees the earlier findings
         plan.findings.append(finding)
+    lasting.drop_allowed_findings(plan, review.state.history)
     if desired.preview:
         plan.findings = [previews.excuse_own_loss(it) for it in plan.findings]
     if not plan.errors:
@@ -107,13 +110,15 @@ def _run_checks(review: Review) -> Iterator[Finding]:
     yield from updates.review_updates(desired, state, plan) if options.min_age is not None else ()
     yield from find_forbidden_images(review.services, desired, state, options)
     if desired.stack_file:
+        yield from signing_keys.check_signing_keys(desired)
         return
     if state.manager:
         yield from databases.check_databases(review.services, state, plan, desired.prefix_place)
     if desired.preview:
-        yield from (*previews.check_preview(desired, options), *previews.check_empty_secrets(desired, plan))
+        yield from previews.check_preview(desired, options)
     yield from ancestry.check_ancestry(state, plan, options.origin, may_diverge=bool(desired.preview))
     yield from emptied.check_emptied(desired, state, plan, options.origin)
+    yield from signing_keys.check_signing_keys(desired)
     yield from check_first_imports(state, plan)
     yield from subnets.check_subnets(desired, state, plan)
     yield from uploads.check_deployment(desired, state, options.origin)

@@ -89,6 +89,11 @@ def name_profile(service: str) -> str:
     return f"the profile of {service}"
 
 
+def name_consent(words: str) -> str:
+    """Return the name under which a deployment passes on a consent, such as empty:SECRET_KEY."""
+    return f"the consent {words}"
+
+
 def split_entry(name: str) -> tuple[str, str]:
     """Return the variable and the env file of an input. The file is "" for a variable of the compose files."""
     return name.partition(_IN)[::2]

@@ -11,6 +11,8 @@ from ..api.schema import Node, PortConfig, Service, ServiceSpec
 from .constraints import meets_constraints
 from .survey import Port
 
+ADDRESSES, BOUND_PORTS = "swarm.publish.addresses", "swarm.publish.ports"
+
 
 @dataclass(frozen=True)
 class Publication:
@@ -43,8 +45,8 @@ def list_port_addresses(service: Service | ServiceSpec, port: PortConfig) -> lis
     It is empty for all addresses."""
     labels = labels_of(service)
     ending = f":{port.get('PublishedPort') or ''}:{port.get('TargetPort')}/{port.get('Protocol') or 'tcp'}"
-    own = [it.removesuffix(ending) for it in labels.get("swarm.publish.ports", "").split(",") if it.endswith(ending)]
-    return own or list(filter(None, labels.get("swarm.publish.addresses", "").split(",")))
+    own = [it.removesuffix(ending) for it in labels.get(BOUND_PORTS, "").split(",") if it.endswith(ending)]
+    return own or list(filter(None, labels.get(ADDRESSES, "").split(",")))
 
 
 def list_publications(specs: Iterable[ServiceSpec]) -> set[Publication]:

@@ -50,6 +50,8 @@ class Finding:
     remedy: str = ""
     own_severity: Severity | None = None  # if it differs from the kind's
     is_allowed: bool = False
+    is_lasting: bool = False  # every later plan has it too, so the history remembers its consent
+    ignores_flag: bool = False  # its kind's flag is meant for another command
 
     @property
     def severity(self) -> Severity:
@@ -119,7 +121,8 @@ class Consent:
         return found
 
     def _covers(self, finding: Finding) -> bool:
-        return finding.severity is Severity.CONSENT and (finding.words in self.words or finding.kind.flag in self.flags)
+        is_flagged = finding.kind.flag in self.flags and not finding.ignores_flag
+        return finding.severity is Severity.CONSENT and (finding.words in self.words or is_flagged)
 
     def warn_of_unused(self) -> list[str]:
         """Return a warning for each consent without a finding. Left in a script, it would cover a later mistake."""

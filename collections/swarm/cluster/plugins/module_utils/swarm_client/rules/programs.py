@@ -40,6 +40,7 @@ class Program:
     peer_ports: tuple[int, ...] = ()
     named_folders: tuple[str, ...] = ()
     is_database: bool = True  # a new version may convert the data, which the old version may then damage
+    has_outside_clients: bool = False  # devices or browsers connect to it, so its ports are public by default
 
 
 POSTGRES = Program(
@@ -80,7 +81,7 @@ PROGRAMS = (
     Program("InfluxDB", ("influxdb", "influx"), (8086,), ("/var/lib/influxdb", "/var/lib/influxdb2")),
     Program("Kafka", ("kafka",), (9092,), ("/var/lib/kafka",)),
     Program("Meilisearch", ("meilisearch", "meili"), (7700,), ("/meili_data",)),
-    Program("MinIO", ("minio",)),
+    Program("MinIO", ("minio",), has_outside_clients=True),
     Program("Neo4j", ("neo4j",), (7687,), ("/var/lib/neo4j",)),
     Program("Qdrant", ("qdrant",), (6333,), ("/qdrant/storage",)),
     Program(
@@ -94,7 +95,7 @@ PROGRAMS = (
     Program("Redis", ("redis", "valkey"), (6379,), ("/var/lib/redis", "/bitnami/redis")),
     Program("SQL Server", ("mssql",), (1433,), ("/var/opt/mssql",)),
     Program("Oracle", ("oracle",), (1521,), ("/opt/oracle/oradata",)),
-    Program("an MQTT broker", ("mosquitto",), (1883,), is_database=False),
+    Program("an MQTT broker", ("mosquitto",), (1883,), is_database=False, has_outside_clients=True),
     Program("Memcached", ("memcached",), (11211,), is_database=False),
     Program("NATS", ("nats",), (4222,), is_database=False),
     Program("PgBouncer", ("pgbouncer",), (6432,), is_database=False),

@@ -6,6 +6,7 @@ import re
 from collections.abc import Mapping
 
 GUARDS = ("swarm.http.allow", "swarm.http.basic_auth", "swarm.http.forward_auth")
+ROUTED_PORT = "swarm.http.port"
 NONE = "none"  # turns off a guard that a further route would inherit
 
 

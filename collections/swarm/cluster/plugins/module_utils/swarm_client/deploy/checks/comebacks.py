@@ -18,7 +18,7 @@ from ...rules.findings import Finding
 from ..changes import Plan
 from ..desired import STAND_IN_HEADER
 from ..state import State
-from ..traffic import guards, public_ports
+from ..traffic import guards, loopback
 from .differences import find_entry
 from .emptied import read_entries
 from .spec_parts import Parts, read_both_versions
@@ -34,7 +34,7 @@ def check_comebacks(
     of the history that the plan restores."""
     rotated_names = _find_rotated_variables(listed, restored) & variables.keys()
     rotated = {name: variables[name].value for name in sorted(rotated_names)}
-    for opening in (*guards.check_guards(plan), *public_ports.check_reopened_databases(plan)):
+    for opening in (*guards.check_guards(plan), *loopback.check_reopened_ports(plan)):
         yield replace(opening, remedy="To keep the access restriction, revert the commit's other changes and deploy.")
     for short, change in plan.services.items():
         present, former = read_both_versions(change, state, plan)

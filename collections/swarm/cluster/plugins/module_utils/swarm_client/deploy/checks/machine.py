@@ -7,13 +7,14 @@ to this run, or an edit in a checkout that agreed with the stack before.
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 
 from ...api.schema import KeptService
 from ...resources import inputs, repositories
 from ...resources.inputs import CHECKOUT, ENVIRONMENT, NOWHERE, OPTION, PROJECT, STORED
-from ...resources.origins import Entry, Origin
+from ...resources.origins import Entry, Origin, Revision
 from ...rules import levels
 from ...rules.findings import Finding, Kind, Severity
 from ...rules.words import join_names
@@ -21,7 +22,6 @@ from ..changes import Plan
 from ..data.gaps import MISSING
 from ..desired import Desired
 from ..state import State
-from ..traffic import guards
 from .differences import Comparison, Difference, find_entry, is_same_commit
 from .emptied import EMPTIED
 from .spec_parts import read_settings
@@ -30,7 +30,8 @@ LOCAL = Kind(
     "local",
     Severity.CONSENT,
     "the variable or file",
-    "A value or file that only this checkout has would replace one that another machine has deployed.",
+    "An override file that git does not track would be deployed, or a value or file that only this checkout has would "
+    "replace one that another machine has deployed.",
     flag="allow_local",
 )
 MOST_CHECKOUTS = 20
@@ -43,7 +44,10 @@ ReadKept = Callable[[Entry], dict[str, KeptService]]
 
 def check_machine(desired: Desired, state: State, plan: Plan, origin: Origin, read_kept: ReadKept) -> Iterator[Finding]:
     """Yield what changes only because of this machine."""
-    if not origin.inputs or not repositories.is_same(origin, state.history):
+    if not origin.inputs:
+        return
+    yield from _check_override(origin)
+    if not repositories.is_same(origin, state.history):
         return
     yield from _compare_files(origin, state, plan)
     yield from _compare_values(desired, origin, state, plan, read_kept)
@@ -55,11 +59,29 @@ def check_machine(desired: Desired, state: State, plan: Plan, origin: Origin, re
         yield Finding(LOCAL, path, fact, remedy, Severity.WARNING)
 
 
+def find_untracked_override(revision: Revision) -> str:
+    """Return the override file that the search for files has added, if git tracks the main file but not this one."""
+    files = revision.inputs.files
+    is_searched_in_git = revision.commit_id and revision.inputs.chosen_by == PROJECT
+    if not is_searched_in_git or sorted(files.values()) != [CHECKOUT, PROJECT]:
+        return ""
+    return next((path for path, source in files.items() if source == CHECKOUT and ".override." in path), "")
+
+
+def _check_override(origin: Origin) -> Iterator[Finding]:
+    if override := find_untracked_override(origin):
+        [main] = origin.inputs.files.keys() - {override}
+        fact = f"git does not track {override}, so it may have the settings of this machine, such as a debug port"
+        remedy = f"To leave it out, deploy with `swarm -f {shlex.quote(main)} deploy` (file in Ansible)."
+        yield Finding(LOCAL, override, fact, remedy, is_lasting=True)
+
+
 def record_inputs(desired: Desired, state: State, origin: Origin, plan: Plan) -> tuple[inputs.Inputs, bool]:
     """Return the inputs for the history, and whether it needs them even if nothing changes."""
     if desired.stack_file or not origin.inputs or state.level < levels.INPUTS:
         return inputs.Inputs(), False
     ours, theirs = origin.inputs, find_entry(state).inputs
+    ours = replace(ours, sources=ours.sources | dict.fromkeys(map(inputs.name_consent, plan.lasting), PROJECT))
     others = [it for it in theirs.checkouts if it not in ours.checkouts]
     differences = [it for it in Comparison(desired, origin, state, plan).find_differences() if it.is_certain]
     if left_out := _list_inactive_services(desired, state):  # they keep what the earlier inputs gave
@@ -98,10 +120,6 @@ def _compare_files(origin: Origin, state: State, plan: Plan) -> Iterator[Finding
     for entry in (find_entry(state, short) for short in (*plan.services, *removed)):
         if entry.inputs:
             yield from _compare_files_with(entry, origin)
-        elif is_same_commit(origin, entry):  # an older release has recorded no files
-            for loss in guards.check_guards(plan):
-                fact = f"{loss.fact}, although {_describe_entry(entry)} had the same commit"
-                yield Finding(MISSING, loss.subject, fact, "Use the compose files and variables of that deployment.")
 
 
 def _compare_files_with(entry: Entry, origin: Origin) -> Iterator[Finding]:

@@ -22,6 +22,7 @@ from ..data.project_folders import MOST_NAMED, PATH, read_mount_labels
 from ..data.storage import read_fixed_host
 from ..desired import Desired, Options, parse_environment
 from ..state import SLOT, State, list_mounts
+from ..traffic.loopback import check_moved_ports
 from .files import list_unmounted
 from .mounts import DataPlan, is_part_of, list_sent_files
 from .project import PROJECT, SECRETS, Container, Files, Project
@@ -29,6 +30,7 @@ from .record import Record
 from .settings import list_differences
 from .states import find_state_change
 
+_EVERYWHERE = ("", "0.0.0.0", "::")
 MOVE = Kind(
     "move", Severity.CONSENT, "the project", "A host has a Compose project of this name. The stack replaces it."
 )
@@ -142,6 +144,7 @@ def check_move(
     for container in (it for it in project.containers if it.service in plan.services):
         yield from _compare_variables(container, plan.services[container.service].spec)
         yield from _compare_ports(container, plan.services[container.service].spec)
+        yield from check_moved_ports(desired, container.service, _list_public_targets(container))
         yield from _compare_files(container, files[container.service], desired)
         yield from _compare_image(container, desired, state, project)
     for service in sorted({it.service for it in project.containers} & plan.services.keys()):
@@ -193,6 +196,15 @@ def _compare_settings(service: str, desired: Desired, plan: Plan, project: Proje
         yield Finding(SETTING, f"{service}.replicas", fact, f"To keep the number, write `scale: {len(containers)}`.")
 
 
+def _list_public_targets(container: Container) -> set[int]:
+    """Return the container's TCP ports that are published on all addresses."""
+    found = set()
+    for target, bindings in (read(container.inspected, "HostConfig.PortBindings") or {}).items():
+        if target.endswith("/tcp") and any(it["HostIp"] in _EVERYWHERE for it in bindings or ()):
+            found.add(int(target.removesuffix("/tcp")))
+    return found
+
+
 def _compare_ports(container: Container, spec: ServiceSpec) -> Iterator[Finding]:
     service = container.service
     addresses = {f"{it.number}/{it.protocol}": it.subnets for it in list_publications([spec])}
@@ -201,7 +213,7 @@ def _compare_ports(container: Container, spec: ServiceSpec) -> Iterator[Finding]
             port, address = f"{binding['HostPort']}/{target.partition('/')[2]}", binding["HostIp"]
             if port not in addresses:
                 yield Finding(SETTING, f"{service}.{port}", f"service {service} would not publish {port}", _SAME_FILES)
-            elif address not in ("", "0.0.0.0", "::") and not addresses[port]:
+            elif address not in _EVERYWHERE and not addresses[port]:
                 fact = f"service {service} publishes {port} only on {address}, and would open it on all addresses"
                 yield Finding(SETTING, f"{service}.{port}", fact, _SAME_FILES)
 

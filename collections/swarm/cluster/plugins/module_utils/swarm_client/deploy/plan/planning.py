@@ -30,7 +30,7 @@ from ..data.kept_folders import Folders
 from ..desired import Desired, Options
 from ..graphs import Needs, add_waits, sort_needs
 from ..state import Image, State, list_mounts
-from ..traffic import guards, public_ports, route_moves
+from ..traffic import guards, loopback, public_ports, route_moves
 from . import hosts, ipv6, last_steps
 from .objects import plan_objects, plan_removals
 from .private_files import apply_file_owners
@@ -43,11 +43,11 @@ _ONCE = 'Write restart: "no" if it should run once'
 
 def make_plan(desired: Desired, state: State, options: Options) -> Plan:
     """Return the changes that take the cluster from `state` to `desired`."""
-    plan = (plan_stack_file if desired.stack_file else _plan_project)(desired, state, options)
+    plan = (plan_stack_file if desired.stack_file else _plan_project)(loopback.limit_ports(desired), state, options)
     plan.findings += backup_plans.reject_stack_file_backups(desired) if desired.stack_file else []
-    plan.findings += [it.to_warning() for it in guards.check_guards(plan)]
+    plan.findings += guards.check_dropped_guards(state, plan, is_preview=bool(desired.preview))
     plan.findings += guards.warn_of_older_agents(state, plan)
-    plan.findings += public_ports.warn_of_open_databases(desired, plan)
+    plan.findings += loopback.review_limited_ports(desired, state, plan)
     for short, change in plan.services.items():
         plan.findings += backup_plans.check_backup_labels(state.find_spec(short), change.spec, state.level)
     for short in (it for it in desired.services if loses_schedule(it, desired, state)):

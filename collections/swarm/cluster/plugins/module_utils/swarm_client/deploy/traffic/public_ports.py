@@ -1,4 +1,4 @@
-"""Says which ports a plan opens to the outside, and warns about those of databases. No I/O.
+"""Says which ports a plan opens to the outside. No I/O.
 
 A port on all addresses counts as public, whatever addresses the cluster knows: a host may have a second one, or a
 provider may translate one to it.
@@ -13,12 +13,8 @@ from dataclasses import dataclass
 from ...api.parts import labels_of, ports_of, spec_of, template_of
 from ...api.schema import PortConfig, ServiceSpec
 from ...resources.publications import list_port_addresses
-from ...rules.findings import Finding, Severity
-from ...rules.programs import BY_PORT
 from ..changes import Plan
-from ..desired import Desired
 from ..state import State
-from .guards import OPEN
 
 _PRIVATE = [
     ipaddress.IPv4Network(it)
@@ -36,12 +32,6 @@ class PublicPort:
     published: int  # 0 if the cluster chooses it
     target: int
     where: str
-
-    @property
-    def database(self) -> str:
-        """Return the server that usually has this port, or ""."""
-        program = BY_PORT.get(self.target) or BY_PORT.get(self.published)
-        return program.title if program and self.protocol == "tcp" else ""
 
 
 def list_public_ports(spec: ServiceSpec) -> set[PublicPort]:
@@ -111,44 +101,3 @@ def describe_opened_ports(state: State, plan: Plan) -> list[str]:
         if _is_on_host_network(change.spec, state) and not _is_on_host_network(present, state):
             notes.append(f"Becomes public: each port of {short} that its host's firewall lets in (network_mode: host).")
     return notes
-
-
-def _describe_open_database(short: str, port: PublicPort) -> str:
-    number = port.target if port.target in BY_PORT else port.published
-    return (
-        f"{_format_range([port])} of {short} is open to everyone {port.where}, "
-        f"and {number} is the port of {port.database}. "
-        f"A host's firewall does not close a published port."
-    )
-
-
-def _advise_closing(short: str, port: PublicPort) -> str:
-    if port.where == _WITH_A_TASK:
-        others = "If everyone should reach it, add host_ip: 0.0.0.0."
-    else:
-        mapping = f"{port.published or port.target}:{port.target}"
-        others = f'Or write "127.0.0.1:{mapping}". If everyone should reach it, write "0.0.0.0:{mapping}".'
-    return (
-        f"Remove the entry: other services reach {short}:{port.target} without it, and `swarm forward {short} "
-        f"{port.target}` brings it to your machine. {others}"
-    )
-
-
-def warn_of_open_databases(desired: Desired, plan: Plan) -> Iterator[Finding]:
-    """Yield a warning for each public port of a database whose service changes, unless the file names its address."""
-    for short, change in plan.services.items():
-        for port in sorted(list_public_ports(change.spec)):
-            if port.database and port.target not in desired.steps[short].get("addressed_ports", ()):
-                fact = desired.prefix_place(short, "Ports", _describe_open_database(short, port))
-                subject = f"{desired.to_full_name(short)}:{port.target}"
-                yield Finding(OPEN, subject, fact, _advise_closing(short, port), Severity.WARNING)
-
-
-def check_reopened_databases(plan: Plan) -> list[Finding]:
-    """Return each port of a database that a rollback opens."""
-    return [
-        Finding(OPEN, f"{change.name}:{port.target}", f"after the rollback, {_describe_open_database(short, port)}")
-        for short, change in plan.services.items()
-        for port in sorted(list_public_ports(change.spec) - list_public_ports(spec_of(change.current)))
-        if port.database
-    ]

@@ -132,6 +132,15 @@ def test_a_pipe_waits_for_a_slow_reader_on_either_side(shop):
     assert shop.type(f"{inside} & {outside}; wait $!").split() == ["30000000"] * 2
 
 
+@pytest.mark.parametrize("verb", ["exec web.app", "run web.app", "docker exec shop_web-app.1"])
+def test_a_stalled_reader_gets_the_end_of_the_output(shop, verb):
+    """The command ends when every buffer on the way is full. The reader then outwaits TLS and WebSockets too."""
+    fill = "dd if=/dev/zero bs=4096 & sleep 5; kill -STOP $!; sleep 1; grep wchar /proc/$!/io >&2; kill -9 $!"
+    reader = "{ dd bs=1 count=1 status=none; sleep 50; cat; } | wc -c"
+    received = shop.type(f"swarm {verb} sh -c '{fill}' < /dev/null 2> written | {reader}")
+    assert f"wchar: {int(received)}\n" in (shop.folder / "written").read_text()
+
+
 @BOTH
 def test_a_terminal_has_its_size_and_its_keys(shop, verb):
     command = [sys.executable, ["-m", "swarm_cli", verb, "-it", "web.app", "sh"]]

@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import socket
-from collections.abc import Callable
+from collections.abc import AsyncGenerator, Callable
 from functools import cache, partial
 from urllib.parse import unquote, urlsplit
 
@@ -27,6 +27,7 @@ from .engine_queries import EngineClient
 from .http1 import RequestHead
 from .message import Request, Response, Stream, Upgrade, error_response, failure, parse_query
 from .own_disks import make_room_for_request
+from .process_output import ProcessOutput, find_attached
 from .proxy import splice
 from .remote import RemoteContainers, RemoteTarget
 from .serving import SocketServer, status_of
@@ -78,7 +79,7 @@ class FrontDoor(SocketServer):
                     to = "engine" if target is None else f"engine of node {target.node_id}"
                     audit.record(head.method, path, caller, to=to)
                     async with self._protect_build(head.method, path):
-                        await self._proxy(head, reader, writer, target)
+                        await self._proxy(head, reader, writer, target, bool(find_attached(head.method, path)))
                     return False
                 found = target, ""
             upload = http1.body_pieces(head, reader, writer) if found[0] in calls.UPLOADS else None
@@ -115,14 +116,31 @@ class FrontDoor(SocketServer):
         return contextlib.nullcontext()
 
     async def _proxy(
-        self, head: RequestHead, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, target: RemoteTarget | None
+        self,
+        head: RequestHead,
+        reader: asyncio.StreamReader,
+        writer: asyncio.StreamWriter,
+        target: RemoteTarget | None,
+        is_attaching: bool,
     ) -> None:
-        """Hand the connection over to the target's engine, or to the local engine for None. Raises ClusterError."""
+        """Hand the connection over to the target's engine, or to the local engine for None. Raises ClusterError.
+
+        The output of a process goes through the agent of its host: see process_output.py."""
         with self._engine.serving(head.method):  # the target node may be this host
             if target is None:
                 head = replace(head, target=await self._engine.fit_version(head.target))
-                await splice(head, reader, writer, await connect(self._engine.socket), self._engine.socket)
+                engine, name = await connect(self._engine.socket), self._engine.socket
+                is_local = True
             else:
                 head = replace(head, target=target.rewrite(head.target))
-                engine = await self._node.connect_engine(target.node_id, agent=target.agent)
-                await splice(head, reader, writer, engine, f"node {target.node_id}")
+                is_local = target.node_id == self._node.node_id
+                to_agent = target.agent or (is_attaching and not is_local)
+                engine, name = await self._node.connect_engine(target.node_id, agent=to_agent), f"node {target.node_id}"
+            answer = self._read_output(head, engine) if is_attaching and is_local else None
+            await splice(head, reader, writer, engine, name, answer)
+
+    def _read_output(self, head: RequestHead, engine: socket.socket) -> AsyncGenerator[bytes, None]:
+        url = urlsplit(head.target)
+        _version, path = split_version(unquote(url.path))
+        output = ProcessOutput(self._engine, find_attached(head.method, path), engine)
+        return output.read(with_end_mark="end_mark" in parse_query(url.query))

@@ -187,7 +187,8 @@ class HostAnswer:
     def _give_up(self, reason: str) -> None:
         self.is_over = True
         text = f"the logs of host {self.name} are {'incomplete' if self.sources else 'missing'}: {reason}"
-        self.notices.append(LogNotice(NoticeKind.UNREACHABLE, text, self.name))
+        kind = NoticeKind.FAILED if self.sources else NoticeKind.UNREACHABLE  # an answer that is cut is an error
+        self.notices.append(LogNotice(kind, text, self.name))
 
     def take_lines(self, until: bytes) -> list[bytes]:
         """Remove and return the lines up to a time. All go if the last is due, since a clock may have gone back."""

@@ -178,6 +178,8 @@ class _Logs:
                 await self.queue.put(message if self.tty else frame(SYSTEM, message))
         except Exception:
             log.exception("reading logs failed")
+            message = incomplete(["the manager's agent has failed; see its log"])
+            await self.queue.put(message if self.tty else frame(SYSTEM, message))
         await self.queue.put(None)
 
     def _time_left(self) -> float | None:

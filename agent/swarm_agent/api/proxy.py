@@ -7,6 +7,8 @@ Pitfalls:
   Both directions close only when the client has fully disconnected (POLLHUP).
 * The engine may respond and close before it has read the upload. asyncio's transports would then close both directions,
   so the engine's side is a plain socket. We drain the client's remaining data, or our close would become a reset.
+* A relay such as `docker system dial-stdio` exits when it cannot write, and drops the output that it has not passed on.
+  So a hijacked connection stays open until its client closes it.
 """
 
 from __future__ import annotations
@@ -14,6 +16,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import socket
+from collections.abc import AsyncGenerator
 
 from swarm_agent.system.background import end
 from swarm_agent.system.engine import gone, hung_up
@@ -27,11 +30,17 @@ LINGER = 2.0  # seconds a client gets to notice the end of the response before i
 
 
 async def splice(
-    head: RequestHead, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, engine: socket.socket, name: str
+    head: RequestHead,
+    reader: asyncio.StreamReader,
+    writer: asyncio.StreamWriter,
+    engine: socket.socket,
+    name: str,
+    answer: AsyncGenerator[bytes, None] | None = None,
 ) -> None:
     """Proxy a request over the `engine` connection, then close that connection.
 
     Raises EngineGone only before anything was sent to the client. `name` identifies the engine in the error.
+    `answer` reads the engine's side, if that needs more than `receive_all`.
     """
     loop = asyncio.get_running_loop()
     with engine:
@@ -40,18 +49,30 @@ async def splice(
             await loop.sock_sendall(engine, opening)
         except OSError as error:
             raise gone(name, error) from error
-        await join(reader, writer, engine)
+        await _exchange(reader, writer, engine, answer or receive_all(engine))
+    await linger(reader, None if head.is_upgrade else LINGER)
 
 
 async def join(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, server: socket.socket) -> None:
-    """Copy bytes between a client and a server until the server has ended its answer, then close `server`."""
+    """Connect a client to a hijacked connection, and close `server` when it has ended its answer."""
     with server:
-        upload = asyncio.create_task(_upload(reader, writer, server), name="splice-upload")
-        try:
-            await _download(server, writer)
-        finally:
-            await end(upload)
-    await linger(reader)
+        await _exchange(reader, writer, server, receive_all(server))
+    await linger(reader, None)
+
+
+async def _exchange(
+    reader: asyncio.StreamReader,
+    writer: asyncio.StreamWriter,
+    server: socket.socket,
+    answer: AsyncGenerator[bytes, None],
+) -> None:
+    """Copy bytes between a client and a server until the server has ended its answer."""
+    upload = asyncio.create_task(_upload(reader, writer, server), name="splice-upload")
+    try:
+        async with contextlib.aclosing(answer):
+            await _download(answer, writer)
+    finally:
+        await end(upload)
 
 
 async def _body_along(head: RequestHead, reader: asyncio.StreamReader) -> bytes:
@@ -85,11 +106,18 @@ async def _upload(reader: asyncio.StreamReader, client: asyncio.StreamWriter, en
         engine.shutdown(socket.SHUT_RDWR if hung_up(client.get_extra_info("socket")) else socket.SHUT_WR)
 
 
-async def _download(engine: socket.socket, writer: asyncio.StreamWriter) -> None:
+async def receive_all(engine: socket.socket) -> AsyncGenerator[bytes, None]:
+    """Yield what the socket receives, until its end."""
     loop = asyncio.get_running_loop()
     # A reset means that the engine closed with upload data unread. We already have its whole response.
     with contextlib.suppress(ConnectionError):
         while data := await loop.sock_recv(engine, BUFFER):
+            yield data
+
+
+async def _download(answer: AsyncGenerator[bytes, None], writer: asyncio.StreamWriter) -> None:
+    with contextlib.suppress(ConnectionError):  # the client is gone
+        async for data in answer:
             writer.write(data)
             await writer.drain()
     with contextlib.suppress(OSError):
@@ -105,9 +133,9 @@ async def hang_up(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) ->
         await asyncio.sleep(POLL)
 
 
-async def linger(reader: asyncio.StreamReader) -> None:
-    """Discard the client's remaining data until it closes or `LINGER` seconds have passed."""
+async def linger(reader: asyncio.StreamReader, seconds: float | None) -> None:
+    """Discard the client's remaining data until it closes or the seconds have passed."""
     with contextlib.suppress(ConnectionError, TimeoutError):
-        async with asyncio.timeout(LINGER):
+        async with asyncio.timeout(seconds):
             while await reader.read(BUFFER):
                 pass

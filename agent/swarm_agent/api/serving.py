@@ -16,7 +16,7 @@ from . import http1
 from .engine_queries import EngineClient
 from .http1 import RequestHead
 from .message import Response, Stream, Upgrade
-from .proxy import hang_up, join, linger
+from .proxy import LINGER, hang_up, join, linger
 
 log = logging.getLogger(__name__)
 
@@ -156,4 +156,4 @@ class SocketServer(abc.ABC):
 async def _finish(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
     with contextlib.suppress(OSError):
         writer.write_eof()
-    await linger(reader)  # the client can read the response only if we drain its upload
+    await linger(reader, LINGER)  # the client can read the response only if we drain its upload

@@ -2,6 +2,8 @@
 
 Pitfalls:
 * A WebSocket has no half-close, so an empty message marks the end of one direction. Closing it ends both.
+* aiohttp's `close` gives the other end ten seconds, and then drops the connection with all that a slow reader has not
+  taken. So a finished stream sends the close frame itself, and waits for the answer without a limit.
 * An engine may answer and close before it has read the whole request. The rest of the request is dropped while the
   answer is still delivered.
 * A stream may be silent for days (`logs --follow`). TCP keepalive detects a dead host. WebSocket pings would not work:
@@ -22,14 +24,14 @@ from pathlib import Path
 from typing import TYPE_CHECKING, TypeVar
 
 import aiohttp
-from aiohttp import WSMsgType
+from aiohttp import WSCloseCode, WSMsgType
 
 from swarm_agent.model.errors import ClusterError, Unavailable, reason_of
 from swarm_agent.model.session import OpenStream
 from swarm_agent.system.background import end, race, spawn
 from swarm_agent.system.engine import EngineGone, EngineHttp, connect, hung_up
 
-from .keepalive import until_dead, until_sent
+from .keepalive import until_dead
 from .management_client import WEBSOCKET_ERRORS, open_websocket
 
 if TYPE_CHECKING:
@@ -135,7 +137,7 @@ async def pump(remote: WebSocket, sock: socket.socket) -> None:
     line = remote.get_extra_info("socket")  # a closed TLS transport raises AttributeError, so ask only now
     write_closed = asyncio.Event()  # the remote's direction has ended, or the socket accepts no more
     try:
-        directions = (_out(remote, line, sock, write_closed), _in(remote, sock, write_closed))
+        directions = (_out(remote, sock, write_closed), _in(remote, sock, write_closed))
         results = await race(*directions, until_dead(line, DEAD_AFTER))
     finally:
         sock.close()
@@ -146,15 +148,19 @@ async def pump(remote: WebSocket, sock: socket.socket) -> None:
             raise result
 
 
-async def _out(remote: WebSocket, line: socket.socket | None, sock: socket.socket, write_closed: asyncio.Event) -> None:
-    """Copy from the socket to the remote. Returns when both directions have ended."""
+async def _out(remote: WebSocket, sock: socket.socket, write_closed: asyncio.Event) -> None:
+    """Copy from the socket to the remote, and ask it to close when both directions have ended.
+
+    It never returns, because `_in` may still have data to deliver, also from a remote that is gone."""
     with contextlib.suppress(ConnectionError):  # the peer closed with unread data; everything it sent has arrived
         while data := await asyncio.get_running_loop().sock_recv(sock, CHUNK):
             await remote.send_bytes(data)
-    await remote.send_bytes(b"")
-    if not hung_up(sock):
-        await write_closed.wait()
-    await until_sent(line)  # closing has a time limit, and a slow reader has none
+    with contextlib.suppress(ConnectionError):
+        await remote.send_bytes(b"")
+        if not hung_up(sock):
+            await write_closed.wait()
+        await remote.send_frame(WSCloseCode.OK.to_bytes(2), WSMsgType.CLOSE)
+    await asyncio.Event().wait()
 
 
 async def _in(remote: WebSocket, sock: socket.socket, write_closed: asyncio.Event) -> None:

@@ -11,8 +11,8 @@ import contextlib
 import socket
 import struct
 
-_INFO = struct.Struct("3xB20xI28xI84xI80xI")
-"""Of Linux 5.4's tcp_info: probes, unacked, last_ack_recv, notsent_bytes and snd_wnd."""
+_INFO = struct.Struct("3xB20xI28xI168xI")
+"""Of Linux 5.4's tcp_info: probes, unacked, last_ack_recv and snd_wnd."""
 _PROBES = 4  # unanswered ones that mean a dead host
 
 
@@ -41,14 +41,8 @@ async def until_dead(sock: socket.socket | None, dead_after: int) -> None:
     enable_keepalive(sock, dead_after, may_stall=True)
     while True:
         await asyncio.sleep(1)
-        probes, unacked, silent_ms, _unsent, window = _info(sock)
+        probes, unacked, silent_ms, window = _info(sock)
         if sock is not None and silent_ms >= dead_after * 1000 and (probes >= _PROBES or (unacked and window)):
             with contextlib.suppress(OSError):
                 sock.shutdown(socket.SHUT_RDWR)
             return
-
-
-async def until_sent(sock: socket.socket | None) -> None:
-    """Wait until no data waits for room at the other host."""
-    while _info(sock)[3]:  # noqa: ASYNC110 - no event tells
-        await asyncio.sleep(0.05)

@@ -1,7 +1,9 @@
 """What `exec` and `run` share: their options, and the connection of this terminal or pipe to a process.
 
-A stream that breaks looks like one that has ended, and the process then sees a plain end of its input. So a second,
-silent request goes the same way as a *witness*. If that one is cut, half a dump does not pass for a whole one.
+A stream that breaks looks like one that has ended, and the process then sees a plain end of its input. So the agent on
+the task's host marks the end of a complete output (its api/process_output.py). A terminal's stream has no room for a
+mark, and an engine that dies ends its streams cleanly. So a second, silent request goes the same way as a *witness*.
+If either fails, half a dump does not pass for a whole one.
 """
 
 from __future__ import annotations
@@ -23,12 +25,16 @@ from collections.abc import Callable, Iterator
 from itertools import islice
 
 from swarm_cli.arguments import add_needless, positive
+from swarm_client.api.client import Client
 from swarm_client.api.errors import ClientError
-from swarm_client.transport.streams import PIECE, STDERR, STDOUT, Stream, open_stream
+from swarm_client.resources.volumes import read_feature_level
+from swarm_client.rules import levels
+from swarm_client.transport.streams import PIECE, STDERR, STDOUT, SYSTEM, Stream, open_stream
 
 from .spool import spooled
 
 LOST = "the connection to the task was lost, so the command's input or output may be incomplete"
+_END_MARK = (0, b"")
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -88,8 +94,18 @@ class Witness:
         self._stream.close()
 
 
+def ask_for_end_mark(client: Client, terminal: bool) -> dict[str, int]:
+    """Return the query that asks for the mark; it is empty if the stream cannot have one."""
+    return {"end_mark": 1} if not terminal and read_feature_level(client) >= levels.SAFE_DEFAULTS else {}
+
+
 def carry(
-    stream: Stream, terminal: bool, resize: Callable[..., object], has_failed: Callable[[], bool] | None = None
+    stream: Stream,
+    terminal: bool,
+    resize: Callable[..., object],
+    has_failed: Callable[[], bool] | None = None,
+    *,
+    has_end_mark: bool,
 ) -> None:
     """Copy both ways until the process closes its output. `resize` gets the terminal's `h` and `w`.
 
@@ -98,19 +114,36 @@ def carry(
     with contextlib.closing(stream), _raw(resize) if terminal else contextlib.nullcontext():
         threading.Thread(target=_send_input, args=(stream.sock, unread), daemon=True).start()
         try:
-            frames = stream.read_frames(terminal)
+            frames = _read_output(stream, terminal, has_end_mark)
             if has_failed is not None and not terminal:
                 frames = _divert_start_error(frames, has_failed)
-            for number, data in spooled(frames) if stat.S_ISFIFO(os.fstat(1).st_mode) else frames:
+            if not has_end_mark and stat.S_ISFIFO(os.fstat(1).st_mode):  # an agent that marks also waits
+                frames = spooled(frames)
+            for number, data in frames:
                 _write(1 if number == STDOUT else 2, data)
-        except ClientError:
-            raise ClientError(LOST) from None
         except BrokenPipeError:
             raise
         except OSError as error:
             raise ClientError(f"cannot write the command's output: {error.strerror}") from None
     if unread:
         raise ClientError(f"the command got only a part of its input: {unread[0].strerror}")
+
+
+def _read_output(stream: Stream, terminal: bool, has_end_mark: bool) -> Iterator[tuple[int, bytes]]:
+    """Yield the frames of the process. Raises ClientError unless they are complete."""
+    problem = LOST if has_end_mark else ""
+    try:
+        for number, data in stream.read_frames(terminal):
+            if (number, data) == _END_MARK:
+                return
+            if number == SYSTEM:
+                problem = f"the command's output may be incomplete: {data.decode(errors='replace').strip()}"
+                break
+            yield number, data
+    except ClientError:
+        problem = LOST
+    if problem:
+        raise ClientError(problem)
 
 
 def _divert_start_error(

@@ -78,9 +78,10 @@ def _run_on_backup(stack: Stack, service: Service, command: Json, options: argpa
 
 def _run_attached(stack: Stack, id_: str, terminal: bool, confirm: Callable[[], None]) -> int:
     """Start an exec, and return its exit code. `confirm` raises if the way to its container has broken."""
-    stream = open_stream(stack.manager.socket, "POST", f"/exec/{id_}/start", {"Tty": terminal})
+    marking = attach.ask_for_end_mark(stack.client, terminal)
+    stream = open_stream(stack.manager.socket, "POST", f"/exec/{id_}/start", {"Tty": terminal}, **marking)
     resize = partial(stack.client.post, f"/exec/{id_}/resize")
-    attach.carry(stream, terminal, resize, lambda: _exit_code(stack.client, id_) != 0)
+    attach.carry(stream, terminal, resize, lambda: _exit_code(stack.client, id_) != 0, has_end_mark=bool(marking))
     confirm()
     code = None
     with contextlib.suppress(ClientError):

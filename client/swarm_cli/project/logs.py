@@ -190,7 +190,7 @@ class _Reader:
         self._output.log(prefix, "" if self._options.no_color else colour, text)
 
     def follow(self, finds_drops: bool) -> None:
-        """Print new lines until Ctrl-C, or until the time of --until."""
+        """Print new lines until Ctrl-C, or until the time of --until. Raises ClientError then if lines were missed."""
         lines: queue.Queue[Line] = queue.Queue(1000)
         names = {name.replace(".", "-") for name in self._options.services}
 
@@ -201,11 +201,14 @@ class _Reader:
 
         drops = DropWatch(self._stack.name, self.logs, self.begin_search, self._options.since / SECOND)
         checking, is_behind = threading.Thread(), False
+        missed: list[str] = []
 
         def warn_of_drops() -> None:
             if finds_drops:
                 with contextlib.suppress(ClientError):  # the next round checks the same lines
-                    self._output.warn(drops.check())
+                    for text in drops.check():
+                        missed.append(text)
+                        self._output.warn([text])
             else:
                 for log in self.logs.values():
                     log.stamps.clear()
@@ -237,6 +240,9 @@ class _Reader:
         if checking.is_alive():
             checking.join()
         warn_of_drops()
+        problems = [log.problem for log in self.logs.values() if log.problem]
+        if missed or problems:
+            raise ClientError("\n".join(problems) or "the output lacks the lines that the warnings name")
 
 
 def logs(session: Session, options: argparse.Namespace, output: Output) -> None:

@@ -88,12 +88,12 @@ def _request(options: argparse.Namespace) -> Json:
 
 
 def _attend(job: _Job, path: str, task_id: str, terminal: bool) -> int:
-    container = f"/containers/{task_id}"
+    container, marking = f"/containers/{task_id}", attach.ask_for_end_mark(job.client, terminal)
     with contextlib.closing(attach.Witness(path, task_id)) as witness:
-        stream = open_stream(path, "POST", f"{container}/attach", {}, stream=1, stdin=1, stdout=1, stderr=1)
+        stream = open_stream(path, "POST", f"{container}/attach", {}, stream=1, stdin=1, stdout=1, stderr=1, **marking)
         job.start()
         try:
-            attach.carry(stream, terminal, partial(job.client.post, f"{container}/resize"))
+            attach.carry(stream, terminal, partial(job.client.post, f"{container}/resize"), has_end_mark=bool(marking))
         except KeyboardInterrupt:
             with contextlib.suppress(ClientError):
                 job.client.post(f"{container}/kill", signal="INT")

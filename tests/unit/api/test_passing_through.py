@@ -256,6 +256,5 @@ async def test_expect_100_continue_is_answered(swarm: Door) -> None:
     writer.close()
 
 
-async def test_linger_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(proxy, "LINGER", 0.05)
-    await asyncio.wait_for(proxy.linger(asyncio.StreamReader()), 10)
+async def test_linger_is_bounded() -> None:
+    await asyncio.wait_for(proxy.linger(asyncio.StreamReader(), 0.05), 10)

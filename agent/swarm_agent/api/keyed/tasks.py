@@ -134,8 +134,8 @@ async def _run(context: KeyedContext) -> Task:
 
 
 async def attach(context: KeyedContext) -> Upgrade:
-    task, query = await _run(context), _words(context, "stream", "stdin", "stdout", "stderr", "logs")
-    return await upgrade(context, task.node_id, f"{_container(task)}/attach", query)
+    task, query = await _run(context), _words(context, "stream", "stdin", "stdout", "stderr", "logs", "end_mark")
+    return await upgrade(context, task.node_id, f"{_container(task)}/attach", query, agent=True)
 
 
 async def resize(context: KeyedContext) -> Response:
@@ -173,7 +173,8 @@ async def start_exec(context: KeyedContext) -> Response | Upgrade:
     wanted, (task, path) = context.request.json(ExecBeginning), await _exec(context)
     if wanted.detach:
         return await _post(context, task, f"{path}/start", {}, encode(wanted))
-    return await upgrade(context, task.node_id, f"{path}/start", {}, encode(wanted))
+    query = _words(context, "end_mark")
+    return await upgrade(context, task.node_id, f"{path}/start", query, encode(wanted), agent=True)
 
 
 async def resize_exec(context: KeyedContext) -> Response:

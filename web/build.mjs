@@ -1,8 +1,13 @@
 // Builds the page into the agent's package. The same sources and packages give the same bytes.
 import { build } from "esbuild";
-import { appendFile, copyFile, readFile } from "node:fs/promises";
+import { appendFile, copyFile, readFile, readdir } from "node:fs/promises";
 
 const target = "../agent/swarm_agent/webui/static";
+
+for (const name of await readdir("src")) {
+  const hasPlainButton = /<button\b/.test(await readFile(`src/${name}`, "utf8"));
+  if (hasPlainButton && name !== "button.tsx") throw new Error(`src/${name}: use Button or SubmitButton of button.tsx`);
+}
 
 const { metafile } = await build({
   entryPoints: { app: "src/main.tsx", terminal: "src/terminal.ts" },

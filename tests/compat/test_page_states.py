@@ -89,3 +89,47 @@ def look(address):
 
 async def test_the_page_counts_what_runs_and_marks_the_hosts_of_each_problem(address):
     await asyncio.to_thread(look, address)
+
+
+def copy_and_cancel(page, verb, command):
+    """Return the changes that the page has requested."""
+    changes = []
+    page.on("request", lambda request: changes.append(request.url) if request.method == "POST" else None)
+    page.get_by_role("button", name=verb, exact=True).click()
+    dialog = page.get_by_role("dialog")
+    dialog.evaluate("it => it.addEventListener('submit', () => { it.dataset.submitted = 'yes' })")
+    dialog.get_by_role("button", name="Copy").click()
+    expect(dialog.get_by_role("button", name="Copied")).to_be_visible()
+    assert page.evaluate("navigator.clipboard.readText()") == command
+    assert dialog.get_attribute("data-submitted") is None
+    dialog.get_by_role("button", name="Cancel").click()
+    return changes
+
+
+def use_dialogs(address):
+    with browserkit.browser() as browser:
+        page = browserkit.opened(browser, address)
+        page.context.grant_permissions(["clipboard-read", "clipboard-write"])
+        page.locator(".map h3").get_by_role("link", name="host2").click()
+        assert copy_and_cancel(page, "Drain", "docker node update --availability drain host2") == []
+        page.go_back()
+        page.get_by_role("row").get_by_role("link", name="web", exact=True).click()
+        assert copy_and_cancel(page, "Scale", "docker service scale web=1") == []
+
+        page.get_by_role("button", name="Update image").click()
+        dialog = page.get_by_role("dialog")
+        dialog.get_by_label("Image").fill("https://anna:sesame@registry.test/web")
+        expect(dialog.get_by_role("button", name="Show the password")).to_be_visible()
+        expect(dialog.locator("button:not([type=button])")).to_have_text(["Update"])
+        dialog.get_by_role("button", name="Cancel").click()
+
+        page.get_by_role("button", name="Scale").click()
+        dialog.get_by_label("Tasks").fill("3")
+        with page.expect_request(lambda request: request.method == "POST") as update:
+            dialog.get_by_label("Tasks").press("Enter")
+        assert update.value.post_data_json["Mode"]["Replicated"]["Replicas"] == 3
+        assert page.faults == []
+
+
+async def test_only_the_main_button_of_a_dialog_and_enter_carry_out_its_action(address):
+    await asyncio.to_thread(use_dialogs, address)

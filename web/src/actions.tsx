@@ -2,6 +2,7 @@
 
 import { useEffect, useRef, useState } from "preact/hooks";
 import { changeNode, changeService, pinned, post } from "./api";
+import { Button, SubmitButton } from "./button";
 import { quote, shortImage } from "./format";
 import type { Host, Service } from "./model";
 import { type Action, CopyButton, Remark } from "./parts";
@@ -138,12 +139,12 @@ export function ActionDialog({ action, close }: { action: Action; close: () => v
           {error}
         </p>
         <footer>
-          <button type="button" onClick={() => dialog.current?.close()}>
+          <Button onClick={() => dialog.current?.close()}>
             Cancel
-          </button>
-          <button class="primary" disabled={busy}>
+          </Button>
+          <SubmitButton disabled={busy}>
             {action.button}
-          </button>
+          </SubmitButton>
         </footer>
       </form>
     </dialog>

@@ -2,6 +2,7 @@
 
 import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
+import { Button } from "./button";
 import type { Run, TimelineEntry } from "./detail";
 import { duration, local, localNote, zoned } from "./format";
 import type { Service } from "./model";
@@ -82,9 +83,9 @@ function History({ title, rows }: { title: string; rows: Row[] }) {
         ))}
       </ol>
       {few.length < rows.length && (
-        <button class="quiet" onClick={() => setAll(!all)}>
+        <Button class="quiet" onClick={() => setAll(!all)}>
           {all ? "Show fewer" : `Show all ${rows.length}`}
-        </button>
+        </Button>
       )}
     </Section>
   );

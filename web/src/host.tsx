@@ -1,6 +1,7 @@
 // One host: what it uses, what runs on it, and what it hears from the others.
 
 import { availability } from "./actions";
+import { Button } from "./button";
 import { Spark } from "./chart";
 import { type HostDetail, type Samples, useDetail } from "./detail";
 import { ago, bytes, counted, duration, percent } from "./format";
@@ -49,11 +50,11 @@ export function HostPage({ cluster, now, act, host }: PageProps & { host: Host }
           <div class="actions">
             {host.availability === "active" ? (
               // The dialog needs the warnings.
-              <button disabled={!detail} onClick={() => act(availability(host, "drain", detail?.data_warnings))}>
+              <Button disabled={!detail} onClick={() => act(availability(host, "drain", detail?.data_warnings))}>
                 Drain
-              </button>
+              </Button>
             ) : (
-              <button onClick={() => act(availability(host, "active"))}>Activate</button>
+              <Button onClick={() => act(availability(host, "active"))}>Activate</Button>
             )}
           </div>
         )}

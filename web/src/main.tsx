@@ -5,6 +5,7 @@ import { useCallback, useEffect, useLayoutEffect, useMemo, useRef, useState } fr
 import "./style.css";
 import { ActionDialog } from "./actions";
 import { type Session, get, post } from "./api";
+import { Button } from "./button";
 import { Events } from "./events";
 import { HostPage } from "./host";
 import { Losses } from "./losses";
@@ -184,9 +185,9 @@ function App() {
           }}
         />
         {session && session.name && (
-          <button class="quiet session" title={`Signed in as ${session.name}`} onClick={() => void signOut()}>
+          <Button class="quiet session" title={`Signed in as ${session.name}`} onClick={() => void signOut()}>
             Sign out
-          </button>
+          </Button>
         )}
       </nav>
       <div class="trouble" role="status">

@@ -1,6 +1,7 @@
 // The first page: is all well, what is not and why, what runs where, and the services.
 
 import { useMemo, useState } from "preact/hooks";
+import { Button } from "./button";
 import { ago, bytes, count, counted, percent, shortImage } from "./format";
 import { LossLine } from "./losses";
 import { HostMap } from "./map";
@@ -95,9 +96,9 @@ function Summary({ cluster }: { cluster: Cluster }) {
       )}
       <AdviceList cluster={cluster} />
       {summary.problems.length > FIRST_PROBLEMS && (
-        <button class="quiet" onClick={() => setAll(!all)}>
+        <Button class="quiet" onClick={() => setAll(!all)}>
           {all ? "Show fewer" : `Show ${summary.problems.length - FIRST_PROBLEMS} more`}
-        </button>
+        </Button>
       )}
     </div>
   );
@@ -161,9 +162,9 @@ function ServiceList({ cluster, services, routes, now, query, use }: ListProps) 
             <span role="columnheader">Name</span>
             <span role="columnheader">Tasks</span>
             <span role="columnheader" class="figure" aria-sort={byMemory ? "descending" : "none"}>
-              <button class="quiet" title="Sort by memory" onClick={() => setByMemory(!byMemory)}>
+              <Button class="quiet" title="Sort by memory" onClick={() => setByMemory(!byMemory)}>
                 Memory{byMemory && " ↓"}
-              </button>
+              </Button>
             </span>
             <span role="columnheader" class="figure">CPU</span>
             <span role="columnheader">Image</span>

@@ -2,6 +2,7 @@
 
 import { Component, type ComponentChildren, type VNode } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
+import { Button } from "./button";
 import { hue } from "./format";
 import { type Cluster, type Problem, type Service, describeWork } from "./model";
 import { Text } from "./text";
@@ -138,8 +139,8 @@ export function CopyButton({ text }: { text: string }) {
   // Browsers offer the clipboard on 127.0.0.1 and with TLS.
   if (!navigator.clipboard) return null;
   return (
-    <button class="quiet" onClick={() => void navigator.clipboard.writeText(text).then(() => setCopied(true))}>
+    <Button class="quiet" onClick={() => void navigator.clipboard.writeText(text).then(() => setCopied(true))}>
       {copied ? "Copied" : "Copy"}
-    </button>
+    </Button>
   );
 }

@@ -1,6 +1,7 @@
 // The page that searches the kept logs of a stack, a service or a task. None of them needs to exist any more.
 
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
+import { Button, SubmitButton } from "./button";
 import { count, counted, local, localNote } from "./format";
 import { type Cluster, compare, runs, shortName, stackNames, taskName } from "./model";
 import { type PageProps, Remark, Section, logsLink, serviceLink, still } from "./parts";
@@ -57,17 +58,17 @@ export function SearchPage({ cluster, scope }: PageProps & { scope: Scope }) {
             {found.older && (
               <Remark>
                 Older lines are left out: the page shows {count(found.lines.length)} at a time.{" "}
-                <button class="quiet" onClick={() => setOlder(found.older)}>
+                <Button class="quiet" onClick={() => setOlder(found.older)}>
                   Show older lines
-                </button>
+                </Button>
               </Remark>
             )}
             {older && (
               <Remark>
                 Newer lines are left out.{" "}
-                <button class="quiet" onClick={() => setOlder("")}>
+                <Button class="quiet" onClick={() => setOlder("")}>
                   Show the newest
-                </button>
+                </Button>
               </Remark>
             )}
             <Lines found={found} stack={stack} />
@@ -133,7 +134,7 @@ function SearchForm(props: { cluster: Cluster; scope: Scope; logged: string[]; s
         <input id="requests" type="checkbox" onChange={submit} />
         Failed and slow requests
       </label>
-      <button class="primary">Search</button>
+      <SubmitButton>Search</SubmitButton>
     </form>
   );
 }
@@ -191,9 +192,9 @@ function Line({ line, stack }: { line: KeptLine; stack: string }) {
       <span>
         <Text of={line.Text.slice(0, most)} verbatim />
         {line.Text.length > most && (
-          <button class="quiet" onClick={() => setMost(Infinity)}>
+          <Button class="quiet" onClick={() => setMost(Infinity)}>
             Show {counted(line.Text.length - most, "more character")}
-          </button>
+          </Button>
         )}
       </span>
     </p>

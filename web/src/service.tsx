@@ -2,6 +2,7 @@
 
 import { useEffect, useRef, useState } from "preact/hooks";
 import { deployment, restart, rollBack, runJob, scale, updateImage } from "./actions";
+import { Button } from "./button";
 import { type ServiceDetail, useDetail } from "./detail";
 import { ago, counted, duration, local, localNote, shortImage, zoned } from "./format";
 import { Runs, TaskLogLink, Timeline } from "./history";
@@ -45,10 +46,10 @@ export function ServicePage({ cluster, now, act, service }: Props) {
         </div>
         {act && (
           <div class="actions">
-            {service.mode === "replicated" && <button onClick={() => act(scale(service))}>Scale</button>}
-            <button onClick={() => act(updateImage(service))}>Update image</button>
-            {detail?.can_roll_back && !isUnderWay(service) && <button onClick={() => act(rollBack(service))}>Roll back</button>}
-            <button onClick={() => act(job ? runJob(service, cluster.summary.level) : restart(service))}>{job ? "Run now" : "Restart"}</button>
+            {service.mode === "replicated" && <Button onClick={() => act(scale(service))}>Scale</Button>}
+            <Button onClick={() => act(updateImage(service))}>Update image</Button>
+            {detail?.can_roll_back && !isUnderWay(service) && <Button onClick={() => act(rollBack(service))}>Roll back</Button>}
+            <Button onClick={() => act(job ? runJob(service, cluster.summary.level) : restart(service))}>{job ? "Run now" : "Restart"}</Button>
           </div>
         )}
       </header>
@@ -106,9 +107,9 @@ function ComposeFile({ service, redacted, mayShow }: { service: Service; redacte
   const [shown, setShown] = useState(false);
   const hides = mayShow && redacted.includes(HIDDEN);
   const button = (
-    <button class="quiet" onClick={() => setShown(!shown)}>
+    <Button class="quiet" onClick={() => setShown(!shown)}>
       {shown ? "Hide values" : "Show values"}
-    </button>
+    </Button>
   );
   return (
     <Section title="Compose file" note={hides ? button : <CopyButton text={redacted} />}>
@@ -166,8 +167,8 @@ function Deployment({ detail, service, act, now }: Omit<Props, "cluster"> & { de
       </p>
       {act && (
         <div class="actions">
-          <button onClick={() => act(deployment(service, paused ? "continue" : "pause"))}>{paused ? "Continue" : "Pause"}</button>
-          {detail?.can_roll_back && <button onClick={() => act(rollBack(service))}>Roll back</button>}
+          <Button onClick={() => act(deployment(service, paused ? "continue" : "pause"))}>{paused ? "Continue" : "Pause"}</Button>
+          {detail?.can_roll_back && <Button onClick={() => act(rollBack(service))}>Roll back</Button>}
         </div>
       )}
     </section>
@@ -199,9 +200,9 @@ function Slots(props: Omit<Props, "act"> & { detail: ServiceDetail | undefined; 
               <TaskState task={present} host={cluster.nodes[present.node]} now={now} />
               <span class="where">{host ? <a href={hostLink(host)}>{host}</a> : "no host yet"}</span>
               {shell && present.state === "running" && (
-                <button class="quiet" onClick={() => shell(present)}>
+                <Button class="quiet" onClick={() => shell(present)}>
                   Shell
-                </button>
+                </Button>
               )}
             </div>
             <TaskEnd task={present} service={service} />

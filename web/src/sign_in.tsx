@@ -2,6 +2,7 @@
 
 import { useState } from "preact/hooks";
 import { post } from "./api";
+import { SubmitButton } from "./button";
 
 export function SignIn({ done }: { done: () => void }) {
   const [token, setToken] = useState("");
@@ -29,7 +30,7 @@ export function SignIn({ done }: { done: () => void }) {
         <p class="error" role="alert">
           {error}
         </p>
-        <button class="primary">Sign in</button>
+        <SubmitButton>Sign in</SubmitButton>
         <p class="hint">
           <code>swarm ui</code> opens this page without a token, and{" "}
           <code>swarm ui token create NAME</code> makes one.

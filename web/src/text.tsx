@@ -1,6 +1,7 @@
 // Names and texts from the cluster: where their lines may break, and which parts wait for a click.
 
 import { useState } from "preact/hooks";
+import { Button } from "./button";
 
 const withBreaks = (name: string) => name.split(/(?<=[_./:@=])(?=[a-z])/i).map((part, at) => (at ? [<wbr />, part] : part));
 
@@ -45,8 +46,8 @@ function Password({ text }: { text: string }) {
     setShown(true);
   };
   return (
-    <button class="password" aria-label="Show the password" title="Show the password" onClick={show}>
+    <Button class="password" aria-label="Show the password" title="Show the password" onClick={show}>
       ••••
-    </button>
+    </Button>
   );
 }

@@ -1,6 +1,7 @@
 // What services and hosts use: figures for the first page, and charts of an hour up to a month.
 
 import { useState } from "preact/hooks";
+import { Button } from "./button";
 import { Chart, type Mark } from "./chart";
 import { type Samples, useDetail } from "./detail";
 import { ago, bytes, count, milliseconds, percent, rate, zoned } from "./format";
@@ -66,9 +67,9 @@ export function Usage({ of, now }: { of: Service | Host; now: number }) {
   const report = useDetail<UsageReport>(pathOf({ ...subject, seconds: String(PERIODS[period]), points: "360" }), period === "Hour" ? 10_000 : 60_000, []);
   const row = report && [...report.Services, ...report.Hosts][0];
   const buttons = (Object.keys(PERIODS) as Period[]).map((one) => (
-    <button key={one} class="quiet" aria-pressed={one === period} onClick={() => setPeriod((lastPeriod = one))}>
+    <Button key={one} class="quiet" aria-pressed={one === period} onClick={() => setPeriod((lastPeriod = one))}>
       {one}
-    </button>
+    </Button>
   ));
   return (
     <Section title="Usage" class="charts" note={buttons}>

@@ -338,7 +338,8 @@ async def test_a_disk_without_inodes_loses_the_build_cache_of_deployments_only(h
     ("flags", "own", "wanted"),
     [
         ((), {}, ("json-file", OPTIONS)),
-        ((), {"LogConfig": {"Type": "json-file"}}, ("json-file", {})),
+        ((), {"LogConfig": {"Type": "json-file"}}, ("json-file", OPTIONS)),
+        (("--log-opt", "max-size=1g"), {"LogConfig": {"Type": "json-file"}}, ("json-file", {"max-size": "1g"})),
         (("--log-opt", "max-size=1g"), {}, ("json-file", {"max-size": "1g"})),
         (("--log-driver", "local"), {}, ("json-file", OPTIONS)),
         (("--log-driver", "local"), {"LogConfig": {"Type": "local"}}, ("local", {})),

@@ -1,4 +1,4 @@
-"""The log driver and the size limit of tasks whose service and cluster name no driver.
+"""The log driver of tasks whose service and cluster name none, and the size limit of each json-file log that has none.
 
 Hosts keep only the files of json-file. So it replaces an engine's default driver `local`, which takes the same options,
 and whose files no other program may read. Any other default sends the lines somewhere, and stays.
@@ -38,26 +38,32 @@ class LogLimit:
         self._defaults = None
 
     async def add_to(self, body: dict[str, Any]) -> None:
-        """Give the limit to the body that creates a container, if it needs one. Raises EngineGone."""
+        """Give the limit to the body that creates a container, if it needs one. Raises EngineError."""
         own = body["HostConfig"].get("LogConfig", {})
-        if own.get("Type"):
+        named, options = own.get("Type"), own.get("Config") or {}
+        if named and (named != DRIVER or "max-size" in options):
             return
-        async with self._asking:
-            try:
-                self._defaults = self._defaults or await self._read_defaults(body["Image"])
-            except EngineRefusal as error:
-                log.warning("cannot read the engine's log settings, so one task gets no log limit: %s", error)
-                return
-            driver, inherited = self._defaults
-        chosen = inherited | (own.get("Config") or {})
-        if driver == LOCAL or (driver == DRIVER and not chosen):
+        default, inherited = await self._find_defaults(body["Image"])
+        driver = named or default
+        chosen = (inherited if driver == default else {}) | options  # as the engine merges them
+        if driver == LOCAL:
             chosen.pop("compress", None)  # the host compresses the files that it keeps
+        if driver == LOCAL or (driver == DRIVER and "max-size" not in chosen):
             body["HostConfig"]["LogConfig"] = {"Type": DRIVER, "Config": OPTIONS | chosen}
 
-    async def _read_defaults(self, image: str) -> tuple[str, dict[str, str]]:
-        driver = (await self._engine.info()).get("LoggingDriver", "")
-        if driver not in (DRIVER, LOCAL):
-            return driver, {}
+    async def _find_defaults(self, image: str) -> tuple[str, dict[str, str]]:
+        """Return the engine's default driver and its options."""
+        async with self._asking:
+            if self._defaults is None:
+                driver = (await self._engine.info()).get("LoggingDriver", "")
+                try:
+                    self._defaults = driver, await self._read_options(image) if driver in (DRIVER, LOCAL) else {}
+                except EngineRefusal as error:
+                    log.warning("cannot read the engine's log options, so one task gets the default limit: %s", error)
+                    return driver, {}
+            return self._defaults
+
+    async def _read_options(self, image: str) -> dict[str, str]:
         await self._engine.remove(self._probe)  # a crash may have left it
         try:
             body = {"Image": image, "Cmd": ["none"], "HostConfig": {"NetworkMode": "none"}}
@@ -65,4 +71,4 @@ class LogLimit:
             found = await self._engine.get(dict[str, Any], f"/containers/{created}/json")
         finally:
             await self._engine.remove(self._probe)
-        return driver, found["HostConfig"]["LogConfig"].get("Config") or {}
+        return found["HostConfig"]["LogConfig"].get("Config") or {}

@@ -20,6 +20,8 @@ from aiohttp.client_proto import ResponseHandler
 
 from swarm_agent.model.errors import ClusterError, StatusError, message_of, reason_of
 
+from .engine_texts import hide_values
+
 T = TypeVar("T")
 
 ANSWER_SECONDS = 60.0
@@ -36,7 +38,7 @@ class EngineError(ClusterError):
 
 
 class EngineRefusal(EngineError, StatusError):
-    """The engine answered with an error. `str()` is its message, which Swarm shows to users unchanged."""
+    """The engine answered with an error. `str()` is its message, without a service's values."""
 
 
 class EngineGone(EngineError):
@@ -192,7 +194,7 @@ def hung_up(sock: socket.socket | TransportSocket) -> bool:
 
 def refusal(status: int, content: bytes) -> EngineRefusal:
     """The exception for an error response with this status and body."""
-    return EngineRefusal(status, message_of(content) or f"engine answered {status}")
+    return EngineRefusal(status, hide_values(message_of(content)) or f"engine answered {status}")
 
 
 @contextlib.contextmanager

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 
 from swarm_agent.model import objects, specs
 from swarm_agent.model.network.rows import EndpointRow, PortRow, exposed_ports, row_of_task
+from swarm_agent.system.engine_texts import hide_values
 
 from .container_config import host_ports
 from .engine_calls import Container
@@ -83,7 +84,7 @@ def view_of(container: Container) -> ContainerView:
         health=_health(container),
         pid=state.pid,
         exit_code=state.exit_code,
-        error=state.error,
+        error=hide_values(state.error),
         ports=_bound_ports(container) if life is ContainerPhase.RUNNING else (),
         hostname=container.config.hostname,
         exposed=_exposed_tcp_ports(container),
@@ -109,7 +110,7 @@ def describe_failed_probe(container: Container) -> list[str]:
     if health is None or not health.log or not is_failing:
         return []
     probe = health.log[-1]
-    lines = list(filter(str.strip, probe.output.splitlines()))[-PROBE_LINES:]
+    lines = list(filter(str.strip, hide_values(probe.output).splitlines()))[-PROBE_LINES:]
     return [*lines, f"exited with code {probe.exit_code}"] if probe.exit_code > 0 else lines
 
 

@@ -39,8 +39,16 @@ def expand_spec(spec: ContainerSpec, values: Mapping[str, Any]) -> ContainerSpec
         except TemplateError as error:
             raise TemplateError(f"expanding {part} failed: {error}") from None
 
+    def expand_value(name: str, source: str) -> str:
+        """The parser's error would quote a part of the value, and viewers can read a task's error."""
+        try:
+            return expand(source, values)
+        except TemplateError:
+            fault = f"the value of {name} has {{{{, but is no valid template for a task"
+            raise TemplateError(f"expanding env failed: template: expansion: {fault}") from None
+
     variables = [entry.partition("=") for entry in spec.env]  # only the value of NAME=VALUE is a template
-    env = [name + equals + text("env", value) for name, equals, value in variables]
+    env = [name + equals + expand_value(name, value) for name, equals, value in variables]
     mounts = [_expand_mount(mount, partial(text, "mounts")) for mount in spec.mounts]
     return replace(spec, env=env, mounts=mounts, hostname=text("hostname", spec.hostname))
 

@@ -14,6 +14,7 @@ import aiohttp
 
 from swarm_agent.backups import dump
 from swarm_agent.system.engine import EngineRefusal, decoded
+from swarm_agent.system.engine_texts import hide_values
 from swarm_agent.worker.engine_calls import Engine
 
 from .headroom import Postponed, crowded_seconds
@@ -106,5 +107,5 @@ async def _end_of(content: aiohttp.StreamReader) -> str:
     kept = b""
     async for _, data in dump.frames(content):
         kept = (kept + data)[-OUTPUT_BYTES:]
-    lines = [line for line in kept.decode(errors="replace").splitlines() if line.strip()]
+    lines = [line for line in hide_values(kept.decode(errors="replace")).splitlines() if line.strip()]
     return "\n".join(lines[-OUTPUT_LINES:])

@@ -176,3 +176,9 @@ async def test_a_follower_names_a_task_that_came_and_went_but_not_one_that_is_li
     watch.note({"late": EngineLog("", {"ID": "late"}, "web.1", {})})
     [warning] = await asyncio.to_thread(list, watch.check())
     assert "--task brief`" in warning
+
+
+async def test_a_follower_that_has_missed_lines_fails_at_its_end(shop, host, monkeypatch):
+    await shop(f"logs -f --until {time.time() + 1}")
+    monkeypatch.setattr(DropWatch, "check", lambda _watch: iter(["lines of web.1 were skipped"]))
+    assert "lines of web.1 were skipped" in await shop(f"logs -f --until {time.time() + 1}", code=1)

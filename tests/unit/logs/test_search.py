@@ -184,3 +184,12 @@ def test_the_context_is_that_of_grep(words, per_block, context):
         ["grep", f"-C{context}", "hit"], input="".join(lines), capture_output=True, text=True, check=False
     )
     assert [line.log.strip() for block in blocks for line in matcher.match_block(block)] == grep.stdout.splitlines()
+
+
+async def test_an_answer_that_is_cut_fails_the_search():
+    async def break_off():
+        yield b'{"Notice":"sources"}\n'
+        raise ClusterError("the connection was reset")
+
+    answer = b"".join([part async for part in merge_answers([HostAnswer(Node(id="id0"), break_off())], [], [])])
+    assert [json.loads(line)["Notice"] for line in answer.splitlines() if line] == ["sources", "failed"]

@@ -53,7 +53,8 @@ PUSH = "/swarm-agent/v1/images/push"
 REGISTRY_TIMEOUT = 40.0  # seconds; the engine itself gives up after 15 s for HTTPS and 15 s for HTTP
 LOCAL_TIMEOUT = 2.0  # seconds to wait for Docker Hub if an image with a name like "app" was built on this host
 LONGEST_BUILD = 24 * 3600.0  # seconds
-_POSTGRES = re.compile("(PG_MAJOR|PG_VERSION|PGDATA|PGTARGET)=|PATH=.*/postgresql/")  # other variables may be secret
+# Other variables may be secret.
+_POSTGRES = re.compile("(PG_MAJOR|PG_VERSION|PGDATA|PGTARGET|DB_STORAGE_TYPE)=|PATH=.*/postgresql/")
 _MANIFEST = "application/vnd.docker.distribution.manifest.v2+json"
 
 

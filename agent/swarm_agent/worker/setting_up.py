@@ -20,7 +20,7 @@ from swarm_client.rules.programs import SETTING_UP
 
 from . import host_names, sockets
 from .data_notes import DataPlace, keeps_notes, locate_data, name_note
-from .first_start import Setup, describe_half_setup, plan_setup
+from .first_start import Setup, describe_half_setup, may_take_over_data, plan_setup
 from .observe import ContainerView, HealthState, endpoint_row
 from .task_state import Decision, Step
 from .tracked_task import TrackedTask
@@ -34,6 +34,10 @@ _INITS = ("docker-init", "tini", "dumb-init")
 
 async def _have_files(places: Sequence[DataPlace]) -> bool:
     return await asyncio.to_thread(lambda: any(place.may_have_files() for place in places))
+
+
+async def _takes_over(setup: Setup, places: Sequence[DataPlace]) -> bool:
+    return await asyncio.to_thread(may_take_over_data, setup, places)
 
 
 async def review_data(tracked: TrackedTask, body: dict[str, Any], image: dict[str, Any]) -> bool:
@@ -55,6 +59,8 @@ async def review_data(tracked: TrackedTask, body: dict[str, Any], image: dict[st
             tracked.setup = setup
         elif marked:
             raise VolumeError(describe_half_setup(task, marked, tracked.host.hostname))
+    elif setup and await _takes_over(setup, places):
+        tracked.setup = None
     is_new = bool(places) and not any(notes) and not task.update
     return tracked.setup is not None or (is_new and not await _have_files(places))
 
@@ -70,6 +76,8 @@ async def note_start(tracked: TrackedTask, hostname: str) -> None:
         tracked.setup = None
         if any(note and note.is_half_set_up for note in await notes.read(name_note(task), own)):
             raise VolumeError(describe_half_setup(task, own, tracked.host.hostname))
+    elif tracked.setup and await _takes_over(tracked.setup, places):
+        tracked.setup = None
     marked = {place.source for place in own} if tracked.setup and tracked.setup.is_certain else set()
     try:
         for place in places:
@@ -101,7 +109,7 @@ async def adopt_notes(tracked: TrackedTask, view: ContainerView) -> None:
         setup = plan_setup(task, await host.engine.read_image_config(image), places)
         notes = await host.notes.read(name_note(task), setup.places if setup else ())
         is_begun = any(note and note.is_half_set_up for note in notes)
-        if setup and (is_begun or not await _have_files(setup.places)):
+        if setup and (is_begun or not (await _have_files(setup.places) or await _takes_over(setup, places))):
             tracked.setup = replace(setup, is_noted=is_begun)
 
 

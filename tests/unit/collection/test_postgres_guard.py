@@ -31,6 +31,9 @@ for tag, version in {
     "trixie": "-1.pgdg13+1",
 }.items():
     CONFIGS[f"17-{tag}"] = CONFIGS["17"] | {"Env": [*CONFIGS["17"]["Env"], f"PG_VERSION=17.9{version}"]}
+CONFIGS["auto19"] = {"Env": ["PG_MAJOR=19", "PGTARGET=19.0", f"PGDATA={HOME}/19/docker"], "Volumes": {HOME: {}}}
+for tag in ("immich", "immich-upgrade"):
+    CONFIGS[tag] = CONFIGS["18"] | {"Env": [*CONFIGS["18"]["Env"], "DB_STORAGE_TYPE=SSD"]}
 for major in (17, 18):  # as timescaledb-ha
     CONFIGS[f"ha{major}"] = {"Env": [f"PATH=/usr/lib/postgresql/{major}/bin:/usr/bin", f"PGDATA={DATA}"]}
 
@@ -130,6 +133,35 @@ async def test_an_upgrading_image_finds_old_data_only_at_the_top_of_its_mount(ho
     await host.deploy("own:17", environment={"PGDATA": f"{DATA}/pgdata"})
     make_database(host.volumes / "shop_a/pgdata", 17)
     assert "would start empty" in await host.deploy("own:auto", f"a:{HOME}", "--allow-empty", code=1)
+
+
+@pytest.mark.parametrize(("image", "mount", "folder"), [("own:17", DATA, ""), ("own:18", HOME, "18/docker")])
+async def test_pgautoupgrade_19_finds_the_data_of_both_layouts(host, image, mount, folder):
+    await host.deploy(image, f"a:{mount}")
+    make_database(host.volumes / "shop_a" / folder, image[-2:])
+    assert f"upgrades the PostgreSQL {image[-2:]} data" in await host.deploy("own:auto19", f"a:{HOME}")
+
+
+async def test_pgautoupgrade_does_not_replace_the_live_database_with_one_that_was_left(host):
+    await host.deploy("own:18", f"a:{HOME}")
+    make_database(host.volumes / "shop_a", 17)
+    make_database(host.volumes / "shop_a/18/docker", 18)
+    assert "replace the database in folder 18/docker" in await host.deploy("own:auto", f"a:{HOME}", code=1)
+
+
+async def test_immich_keeps_its_data_in_the_old_mount_and_finds_it_under_the_new_one(host):
+    await host.deploy("own:immich")
+    make_database(host.volumes / "shop_a/18", 18)
+    await host.deploy("own:immich.1")
+    assert "18 data in folder 18 of volume shop_a" in await host.deploy("own:immich", f"b:{DATA}", code=1)
+    assert "would start empty" in await host.deploy("own:18", f"a:{HOME}", code=1)
+    assert "PostgreSQL" not in await host.deploy("own:immich", f"a:{HOME}")
+
+
+@pytest.mark.parametrize("mount", [DATA, HOME])
+async def test_immich_upgrades_only_with_its_tag_for_that(live, mount):
+    assert "would start empty or fail" in await live.deploy("own:immich", f"a:{mount}", code=1)
+    assert "image upgrades" in await live.deploy("own:immich-upgrade", f"a:{mount}")
 
 
 async def test_an_upgrading_image_finds_old_data_in_a_host_path(host):

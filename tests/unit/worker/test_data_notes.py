@@ -3,12 +3,15 @@
 import os
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
 from swarm_agent.model.objects import Network, NetworkAttachment, Task, Version
 from swarm_agent.model.specs import ContainerSpec, Mount, TaskSpec
 from swarm_agent.volumes import programs
+from swarm_agent.volumes.errors import VolumeError
+from swarm_agent.worker import setting_up
 from swarm_agent.worker.data_notes import MOST_ATTRIBUTES, DataNotes, DataPlace, Note, name_note
 from swarm_agent.worker.first_start import describe_half_setup, plan_setup
 from swarm_agent.worker.host_names import choose_name, list_filed_names
@@ -16,6 +19,8 @@ from swarm_agent.worker.host_names import choose_name, list_filed_names
 as_root = pytest.mark.skipif(os.geteuid() != 0, reason="the attributes need root")
 POSTGRES = {"Cmd": ["postgres"], "Env": ["PGDATA=/var/lib/postgresql/data"]}
 DATA, BACKUPS = DataPlace("data", "/var/lib/postgresql/data"), DataPlace("backups", "/backups")
+COPY_AND_REMOVE = "keep a copy with `swarm volume export data data.tar`, `swarm volume rm data`"
+HOME = "/var/lib/postgresql"
 
 
 def task_of(stack="shop", slot=1, labels=None, job=None, **container):
@@ -122,14 +127,14 @@ def test_only_a_servers_data_folder_is_initialised(container, image, expected):
 @pytest.mark.parametrize(
     ("place", "variables", "advice"),
     [
-        (DataPlace("data", "/pg", Path("/v"), Path("/v")), ["PGDATA=/pg/"], "`swarm volume rm data`"),
-        (DataPlace("data", "/pg", Path("/v"), Path("/v/db"), subpath="db"), [], "empty /v/db on one"),
-        (DataPlace("data", "/pg", Path("/v"), Path("/v")), ["PGDATA=/pg/17"], "empty /v/17 on one"),
-        (DataPlace("/srv", "/pg"), ["PGDATA=/pg/17"], "empty /srv/17 on one"),
-        (DataPlace("/srv/db", "/pg"), [], "empty /srv/db on one"),
+        (DataPlace("data", "/pg", Path("/v"), Path("/v")), ["PGDATA=/pg/"], COPY_AND_REMOVE),
+        (DataPlace("data", "/pg", Path("/v"), Path("/v/db"), subpath="db"), [], "move the files out of /v/db on one"),
+        (DataPlace("data", "/pg", Path("/v"), Path("/v")), ["PGDATA=/pg/17"], "move the files out of /v/17 on one"),
+        (DataPlace("/srv", "/pg"), ["PGDATA=/pg/17"], "move the files out of /srv/17 on one"),
+        (DataPlace("/srv/db", "/pg"), [], "move the files out of /srv/db on one"),
     ],
 )
-def test_the_advice_deletes_only_the_folder_of_the_database(place, variables, advice):
+def test_the_advice_keeps_the_data_and_names_only_the_folder_of_the_database(place, variables, advice):
     task = task_of(env=variables)
     setup = plan_setup(task, {"Cmd": ["postgres"]}, [place])
     assert f"exists, {advice}, and deploy" in describe_half_setup(task, setup.places, "one")
@@ -140,3 +145,64 @@ def test_files_beside_the_folder_of_the_database_hide_no_initialisation(tmp_path
     (shared.folder / "upload").write_text("x")
     [own] = plan_setup(task_of(env=["PGDATA=/data/pg"]), POSTGRES, [shared]).places
     assert shared.may_have_files() and not own.may_have_files()
+
+
+def make_database(folder):
+    (folder / "global").mkdir(parents=True)
+    (folder / "PG_VERSION").write_text("17\n")
+
+
+class Starts:
+    """Starts tasks of PostgreSQL 18. It has a volume `data` at `target`, and the image's own at HOME."""
+
+    def __init__(self, tmp_path, monkeypatch, target, *variables):
+        self.data = replace(volume(tmp_path / "data"), target=target)
+        places = [self.data] if target == HOME else [replace(volume(tmp_path / "kept"), target=HOME), self.data]
+        self.task = task_of(mounts=[Mount(type="volume", source=it.source, target=it.target) for it in places])
+        self.host = SimpleNamespace(engine=None, notes=DataNotes(tmp_path), hostname="one")
+        self.image = {"Cmd": ["postgres"], "Env": ["PG_MAJOR=18", f"PGDATA={HOME}/18/docker", *variables]}
+
+        async def locate_data(_engine, _task):
+            return places
+
+        monkeypatch.setattr(setting_up, "locate_data", locate_data)
+
+    async def start(self):
+        """Return whether it is a first start."""
+        tracked = SimpleNamespace(task=self.task, host=self.host, setup=None)
+        await setting_up.review_data(tracked, {}, self.image)
+        await setting_up.note_start(tracked, "")
+        return tracked.setup is not None
+
+
+@pytest.mark.parametrize(
+    ("target", "old", "new", "variables"),
+    [
+        (HOME, "", "18/docker", ["PGTARGET=18.1"]),
+        (HOME, "18/docker", "19/docker", ["PGTARGET=19.0", f"PGDATA={HOME}/19/docker"]),
+        (f"{HOME}/data", "", "18", ["DB_STORAGE_TYPE=SSD"]),
+        ("/pg", "old", "new", ["DB_STORAGE_TYPE=SSD", "PGDATA=/pg/new", "PGDATAOLD=/pg/old"]),
+    ],
+)
+async def test_an_upgrade_into_an_empty_folder_is_no_first_start(tmp_path, monkeypatch, target, old, new, variables):
+    server = Starts(tmp_path, monkeypatch, target, *variables)
+    make_database(server.data.folder / old)
+    assert not await server.start()
+    make_database(server.data.folder / new)
+    (server.data.folder / old / "PG_VERSION").unlink()
+    assert not await server.start()  # the first task has ended before it opened a port
+
+
+@pytest.mark.parametrize(
+    ("target", "folder", "variables"),
+    [(HOME, "18/docker", ["PGTARGET=18.1"]), (f"{HOME}/data", "18", ["DB_STORAGE_TYPE=SSD"])],
+)
+async def test_a_real_first_start_is_guarded_in_the_folder_of_the_image(
+    tmp_path, monkeypatch, target, folder, variables
+):
+    server = Starts(tmp_path, monkeypatch, target, *variables)
+    make_database(server.data.folder / "of-another-service")
+    assert await server.start()
+    make_database(server.data.folder / folder)
+    with pytest.raises(VolumeError, match=f"move the files out of {server.data.folder / folder} on one"):
+        await server.start()

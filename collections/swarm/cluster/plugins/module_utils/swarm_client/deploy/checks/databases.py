@@ -127,7 +127,7 @@ def _compare_libraries(short: str, old: postgres.Server, new: postgres.Server) -
 def _list_inputs(spec: ServiceSpec) -> list[object]:
     """Return the parts of a spec that choose a server and its data."""
     variables = parse_environment(container_of(spec).get("Env"))
-    return [image_of(spec), variables.get("PGDATA"), postgres.locate_mounts(spec)]
+    return [image_of(spec), variables.get("PGDATA"), variables.get("PGDATAOLD"), postgres.locate_mounts(spec)]
 
 
 def _read_image(services: Services, state: State, reference: str) -> ImageFacts | None:

@@ -2,6 +2,7 @@
 
 The official image, and each image that is built on it, names its version in PG_MAJOR and its data folder in PGDATA.
 It creates an empty database if that folder has no file PG_VERSION, and exits if the file names another version.
+rules/postgres_layouts.py has the images that differ.
 
 Indexes keep text in the order of the image's C library, and miss rows under another order. The variable PG_VERSION
 tells the library: it is 17.9 on Alpine, and 17.9-1.pgdg13+1 on Debian 13.
@@ -11,17 +12,17 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from ...api.parts import container_of, volume_options_of
 from ...api.schema import ServiceSpec
+from ...rules import postgres_layouts as layouts
 from ...rules.folders import clean_path, is_inside
+from ...rules.postgres_layouts import HOME
 from ..desired import parse_environment
 from ..state import SERVICE_NAME, SLOT, list_mounts
 from .kept_folders import name_kept_volume
 
-HOME = "/var/lib/postgresql"
-_NEW_LAYOUT = 18
 _MAJOR = re.compile(r"[0-9]{1,3}(\.[0-9])?")
 _KNOWN_TAG = re.compile(
     r"(?:docker\.io/)?(?:(?:library/)?postgres:|postgis/postgis:|pgvector/pgvector:(?:[0-9.]+-)?pg)"
@@ -78,9 +79,11 @@ class Server:
     major: str
     folder: str
     place: Place | None
-    upgrades_itself: bool
+    upgrades_from: tuple[Place, ...]  # the image converts older data there
     has_own_command: bool  # it may be a client, such as a loop around pg_dump
     library: Library | None
+    also_opens: tuple[Place, ...] = ()  # the image tries these if `place` has no database
+    replaces_data: bool = False  # before an upgrade from elsewhere, it empties `place`
 
 
 def guess_image(reference: str) -> ImageFacts | None:
@@ -88,7 +91,7 @@ def guess_image(reference: str) -> ImageFacts | None:
     if not (found := _KNOWN_TAG.match(reference)):
         return None
     major = found[1]
-    if float(major) >= _NEW_LAYOUT:
+    if float(major) >= layouts.NEW_LAYOUT:
         return ImageFacts([f"PG_MAJOR={major}", f"PGDATA={HOME}/{major}/docker"], [HOME], is_guess=True)
     return ImageFacts([f"PG_MAJOR={major}", f"PGDATA={HOME}/data"], [f"{HOME}/data"], is_guess=True)
 
@@ -127,20 +130,47 @@ def describe_server(spec: ServiceSpec, image: ImageFacts, will_keep_folders: boo
     container, of_image = container_of(spec), parse_environment(image.variables)
     in_path = _MAJOR_IN_PATH.search(of_image.get("PATH", ""))  # timescaledb-ha has no PG_MAJOR
     major = of_image.get("PG_MAJOR") or (in_path[1] if in_path else "")
-    folder = parse_environment(container.get("Env")).get("PGDATA") or of_image.get("PGDATA")
+    variables, reference = parse_environment(container.get("Env")), container["Image"]
+    folder = variables.get("PGDATA") or of_image.get("PGDATA")
     if not folder or not _MAJOR.fullmatch(major):
         return None
-    folder, mounts, place = clean_path(folder), locate_mounts(spec), None
+    folder, mounts = clean_path(folder), locate_mounts(spec)
     for declared in map(clean_path, image.folders):  # a VOLUME hides a mount at the folder above it
         kept = Place(name_kept_volume(spec["Name"], declared, "1"), "/")
         mounts.setdefault(declared, kept if will_keep_folders else None)
-    target = max((it for it in mounts if is_inside(folder, it)), key=len, default="")
-    if mounted := mounts.get(target):
-        place = Place(mounted.volume, clean_path(mounted.path + folder.removeprefix(target)))
+    is_pgautoupgrade = "PGTARGET" in of_image
+    sources = layouts.list_pgautoupgrade_sources(major, folder) if is_pgautoupgrade else []
+    others: list[str] = []
+    if layouts.is_immich(reference, of_image):
+        folder, *others = layouts.list_immich_folders(major, folder, mounts)
+        if reference.partition("@")[0].endswith("-upgrade"):
+            sources = [it for it in layouts.list_immich_sources(major, variables.get("PGDATAOLD", "")) if it != folder]
+    place = _locate_folder(folder, mounts)
+    # Both images upgrade only within one volume.
+    upgrades_from = tuple(it for it in _locate_folders(sources, mounts) if place and it.volume == place.volume)
     program = (container.get("Args") or ["postgres"])[0]
     has_own_command = bool(container.get("Command")) or not (program == "postgres" or program.startswith("-"))
-    library = _identify_library(of_image, container["Image"])
-    return Server(major, folder, place, "PGTARGET" in of_image, has_own_command, library)  # pgautoupgrade sets PGTARGET
+    library, also_opens = _identify_library(of_image, reference), _locate_folders(others, mounts)
+    return Server(major, folder, place, upgrades_from, has_own_command, library, also_opens, is_pgautoupgrade)
+
+
+def _locate_folder(folder: str, mounts: dict[str, Place | None]) -> Place | None:
+    """Return where a folder of the container really is; None if it goes with the task."""
+    target = max((it for it in mounts if is_inside(folder, it)), key=len, default="")
+    mounted = mounts.get(target)
+    return mounted and Place(mounted.volume, clean_path(mounted.path + folder.removeprefix(target)))
+
+
+def _locate_folders(folders: list[str], mounts: dict[str, Place | None]) -> tuple[Place, ...]:
+    return tuple(filter(None, (_locate_folder(clean_path(folder), mounts) for folder in folders)))
+
+
+def _settle_place(server: Server, read_volume: ReadVolume) -> Server:
+    """Return the server with the place that its image would choose, given the data."""
+    for place in (server.place, *server.also_opens) if server.also_opens else ():
+        if place and place.path in (read_volume(place.volume) or {}):
+            return replace(server, place=place)
+    return server
 
 
 def find_databases(
@@ -159,26 +189,29 @@ def find_databases(
     return found
 
 
-def _can_upgrade(server: Server, place: Place) -> bool:
-    """Return whether the image would find older data there and upgrade it. pgautoupgrade looks in PGDATA, and also in
-    HOME if PGDATA is the default of version 18."""
-    if not server.upgrades_itself or server.place is None:
-        return False
-    default = f"/{_NEW_LAYOUT}/docker"
-    is_home = server.folder == HOME + default and server.place == Place(place.volume, clean_path(place.path + default))
-    return place == server.place or is_home
+def _describe_replacement(server: Server, read_volume: ReadVolume) -> str:
+    """Say which database the image would delete in order to upgrade an older one that was left beside it, or ""."""
+    if not server.replaces_data or server.place is None or len(server.upgrades_from) < 2:
+        return ""
+    versions = read_volume(server.place.volume) or {}
+    source = next((it for it in server.upgrades_from if it.path in versions), server.place)
+    if server.place.path not in versions or source == server.place or versions[source.path] == server.major:
+        return ""
+    older = f"the PostgreSQL {versions[source.path]} data in {source}"
+    return f"this image would fail, or replace the database in {server.place} with an upgrade of {older}"
 
 
 def _has_outdated_mount(server: Server, spec: ServiceSpec) -> bool:
     """Return whether the official image would refuse to create a database, because nothing would use that mount."""
-    has_new_layout = float(server.major) >= _NEW_LAYOUT and server.folder == f"{HOME}/{server.major}/docker"
+    has_new_layout = layouts.has_new_layout(server.major, server.folder)
     return has_new_layout and not server.has_own_command and f"{HOME}/data" in locate_mounts(spec)
 
 
 def inherits_indexes(old: Server, new: Server, specs: list[ServiceSpec], read_volume: ReadVolume) -> bool:
     """Return whether the new server would open the old server's database, or what may be a copy of it."""
+    old, new = _settle_place(old, read_volume), _settle_place(new, read_volume)
     databases = find_databases(old, new, specs, read_volume)
-    return any(databases[it] == old.major and (it == new.place or _can_upgrade(new, it)) for it in databases)
+    return any(databases[it] == old.major and (it == new.place or it in new.upgrades_from) for it in databases)
 
 
 def judge_libraries(old: Library | None, new: Library | None) -> tuple[str, bool] | None:
@@ -200,6 +233,9 @@ def judge_change(
     old: Server | None, new: Server, specs: list[ServiceSpec], read_volume: ReadVolume
 ) -> tuple[str, bool]:
     """Return what would happen to the database, or "" if nothing would, and whether that needs the user's consent."""
+    old, new = old and _settle_place(old, read_volume), _settle_place(new, read_volume)
+    if replacement := _describe_replacement(new, read_volume):
+        return replacement, True
     if old and (old.major, old.place) == (new.major, new.place):
         return "", False
     databases = find_databases(old, new, specs, read_volume)
@@ -209,11 +245,12 @@ def judge_change(
         return f"{subject} does not start with a mount at {HOME}/data: it needs the mount at {HOME} instead", True
     if not databases or (new.has_own_command and not current):
         return "", False
-    place = new.place if new.place and new.place in databases else current or next(iter(databases))
+    found = (it for it in (new.place, current, *new.upgrades_from, *databases) if it and it in databases)
+    place = next(found)
     data = f"the PostgreSQL {databases[place]} data in {place}"
     if read_volume(place.volume) is None:
         data += " (assumed from the deployed image, because the folder cannot be read)"
-    is_upgraded = _can_upgrade(new, place) and float(databases[place]) < float(new.major)
+    is_upgraded = place in new.upgrades_from and float(databases[place]) < float(new.major)
     if current and current != place and (is_upgraded or databases[place] == new.major):
         text = f"the service would switch to {data}, without what PostgreSQL {databases[current]} wrote to {current}"
         return text, is_upgraded or new.major != databases[current]  # it may be left from an abandoned upgrade

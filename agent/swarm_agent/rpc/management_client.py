@@ -117,7 +117,13 @@ class LeaderClient:
 
 
 async def request_admission(
-    remote: str, token: str, availability: str, hostname: str, uses: Iterable[HostUse] = (), cannot_encrypt: str = ""
+    remote: str,
+    token: str,
+    availability: str,
+    hostname: str,
+    uses: Iterable[HostUse] = (),
+    cannot_encrypt: str = "",
+    data_path: str = "",
 ) -> tuple[str, NodeCertificate]:
     """Join the cluster of `token` through the manager at `remote` (host:port). Retries forever while nothing answers.
     Returns the leader's address and the new member's certificate, which names its id, role and cluster.
@@ -140,6 +146,7 @@ async def request_admission(
         level=levels.CURRENT,
         host_uses=list(uses),
         cannot_encrypt=cannot_encrypt,
+        data_path=data_path,
     )
     leader = LeaderClient(lambda: context, lambda: [remote])
     return await leader.certify("/v1/certificate", request, root, JOIN_LEADER_TIMEOUT)

@@ -37,6 +37,7 @@ from msgspec.structs import replace
 from swarm_agent import audit
 from swarm_agent.images.sharing import ROUTE as IMAGE
 from swarm_agent.manager.control import encryption, levels
+from swarm_agent.manager.encryption_switch import encrypt_before_join
 from swarm_agent.model.errors import ClusterError, FailedPrecondition, Forbidden, InvalidArgument, NoLeader
 from swarm_agent.model.host.management import CertificateAnswer, CertificateRequest, ReadmissionRequest, RenewalRequest
 from swarm_agent.model.ids import new_id
@@ -166,8 +167,9 @@ async def _certificate(request: web.Request) -> web.Response:
         description=NodeDescription(hostname=asked.hostname),
         status=NodeStatus(state="unknown", addr=request.remote or ""),
         certified_until=valid_until(certificate),
-        host_uses=uses,
+        host_uses=overlaps.with_data_path(uses, asked.data_path) if asked.data_path else uses,
     )
+    await encrypt_before_join(manager.store, node, asked.cannot_encrypt)
     await manager.store.update(partial(_admit, node, asked))
     log.info("node %s (%s) joined as %s from %s", node_id, asked.hostname, role, request.remote)
     return answer(CertificateAnswer(node_id, cluster.id, role, certificate))
@@ -230,6 +232,7 @@ def _admit(node: Node, asked: CertificateRequest, tx: Tx) -> None:
     if reason := too_old(asked.level, levels.current(tx)):
         raise FailedPrecondition(reason)
     encryption.check_joining(tx, asked.cannot_encrypt)
+    encryption.check_join_encrypted(tx, node)
     tx.create(node)
 
 

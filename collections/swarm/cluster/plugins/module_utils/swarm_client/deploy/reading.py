@@ -33,7 +33,7 @@ from .data.kept_folders import may_have_data
 from .data.project_folders import parse_folder_path
 from .data.storage import User
 from .desired import LOCAL, Desired, Options
-from .image import lost, platforms, updates
+from .image import lost, platforms, shared_tags, updates
 from .image.images import BuiltImages, choose_reference, collect_images, list_declared_folders, query_each
 from .plan.services import read_wanted
 from .state import Image, State, expand_slots, list_mounts, make_stack_filter, name_repository
@@ -91,7 +91,7 @@ def _add_images_and_data(access: Access, services: Services, desired: Desired, s
     if options.min_age is not None and state.level >= levels.TAG_CHECKS:
         seen = tags.read_tags(access.client, desired.name)
         state = replace(state, updates=updates.choose_updates(desired, state, seen, options.min_age))
-    images = {short: _resolve_image(services, desired, short, state, options) for short in desired.services}
+    images = _resolve_images(services, desired, state, options)
     if not state.manager or state.level < levels.KEPT_FOLDERS:
         return replace(state, images=images)
     asking = [short for short, given in desired.services.items() if not desired.stack_file and may_have_data(given)]
@@ -221,7 +221,22 @@ def locate_volumes(access: Access, names: set[str]) -> dict[str, list[Json]]:
     return found
 
 
-def _resolve_image(services: Services, desired: Desired, short: str, state: State, options: Options) -> Image:
+def _resolve_images(services: Services, desired: Desired, state: State, options: Options) -> dict[str, Image]:
+    """Return the image of each service. Those with the same tag get the same digest."""
+    shared = shared_tags.list_tags(desired, state)
+    joiners = {short for tag in shared for short in shared_tags.list_joiners(tag, desired, state, options)}
+    resolve = partial(_resolve_image, services, desired, state, options)
+    images = {short: resolve(short) for short in desired.services if short not in joiners}
+    for tag in shared:
+        for short, digest in shared_tags.choose_digests(tag, desired, state, options, images).items():
+            images[short] = resolve(short, digest)
+    return {short: images[short] for short in desired.services}
+
+
+def _resolve_image(
+    services: Services, desired: Desired, state: State, options: Options, short: str, digest: str = ""
+) -> Image:
+    """Return a service's image. `digest` is the one that it must share with other services."""
     given, step, current = desired.services[short], desired.steps[short], state.find_spec(short)
     declared, old = given["image"], image_of(current)
     if step["build"]:
@@ -244,7 +259,10 @@ def _resolve_image(services: Services, desired: Desired, short: str, state: Stat
     if step.get("never_pulls") and resolve != "never":
         copy = services.find_local_image(image_name(declared))
         resolve = "always" if copy else "changed"
-    if (update := state.updates.get(short)) and not old.endswith(update.digest):
+    if digest:  # only the platforms are asked for, because the stack's hosts may have what the registry has dropped
+        answer = services.look_up(f"{image_name(declared)}@{digest}", "Hosts may be unable to pull it.")
+        resolve, copy = "always", {**answer, "Descriptor": {"digest": digest}}
+    elif (update := state.updates.get(short)) and not old.endswith(update.digest):
         # The registry must still have it. Its platforms may differ from those of the tag's newest digest.
         answer = services.look_up(f"{image_name(declared)}@{update.digest}", "The service keeps its present build.")
         resolve, copy = "always" if answer else "changed", answer

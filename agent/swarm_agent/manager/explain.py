@@ -27,7 +27,7 @@ from .ends.records import build_record
 from .ends.retention import sort_records
 from .ends.timeline import build_timeline, describe_record
 from .ends.words import describe_end
-from .orchestrator.attempts import should_restart
+from .orchestrator.attempts import should_restart, stays_complete
 from .orchestrator.defaults import restart_policy
 from .orchestrator.tasks import Cause, SlotKey, age_order, histories, is_waiting, iteration_of, predecessors, restart_ns
 from .predicates import (
@@ -117,7 +117,8 @@ def _explain_task(facts: ClusterFacts, task: Task, now: int) -> Explanation:
     if has_ended(task) and task is history[-1] and _is_given_up(service, task, history):
         policy = restart_policy(task.spec)
         attempts = f" (max attempts: {policy.max_attempts})" if policy.max_attempts else ""
-        sentences.append(f"the task will not be replaced: its restart policy is {policy.condition}{attempts}")
+        reason = "its service has no `restart`" if stays_complete(task) else f"its restart policy is {policy.condition}"
+        sentences.append(f"the task will not be replaced: {reason}{attempts}")
     sentences.append(f"reason for creation: {why_made(facts, task, before.get(task.id))}")
     story = _story(facts, history, before)
     return Explanation(kind="task", id=task.id, name=task.name, facts=sentences, nodes=nodes, story=story)

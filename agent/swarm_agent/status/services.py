@@ -42,7 +42,7 @@ from swarm_agent.manager.volumes.records import hostname
 from swarm_agent.model.objects import Node, Service, Task
 from swarm_agent.model.service.depends_on import STACK
 from swarm_agent.model.service.ends import OF_MEMORY
-from swarm_agent.model.service.extensions import CRON, follows_compose
+from swarm_agent.model.service.extensions import CRON
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import SECOND, parse_rfc3339
 from swarm_agent.model.volume.project_folders import MAX_WRITTEN
@@ -63,8 +63,6 @@ RELAPSE_PERIOD = 3600 * SECOND
 MEMORY_PERIOD = 600 * SECOND
 """How long a kill for memory is a problem. The program cannot log it, so it must last until a notification is sent."""
 
-REPEAT_PERIOD = 3600 * SECOND
-REPEATS = 'it exits with code 0 and is restarted; write restart: "no" if it should run once, or else restart: always'
 DOOMED = (
     "each task has its own copy of the folder with {}. To keep such files, name the folder in the label "
     "swarm.volumes.merged and deploy. If the files are disposable, name the folder in swarm.volumes.scratch"
@@ -122,8 +120,6 @@ def summarize(view: Reader, service: Service, now: int) -> ServiceSummary:
     is_server = not mode.is_job and restart_policy(service.spec.task_template).condition != "none"
     if text and has_crashed and (is_server or row.schedule) and (suspect := name_suspect(view, service, now)):
         reason = "; ".join(filter(None, (reason, suspect)))
-    if not text and (until := _repeats_until(service, tasks)) > now:
-        text, reason, steady = "it exits and restarts repeatedly", REPEATS, until
     if not text and (files := _doomed_files(service, live)):
         text, reason = "it writes files that are lost when its task is replaced", DOOMED.format(", ".join(files))
     if not text:
@@ -146,15 +142,6 @@ def _doomed_files(service: Service, live: Sequence[Task]) -> list[str]:
     """Some files that a running task has in its copy of a project's folder. Its own labels may be older."""
     files = (path for task in live if is_running(task) for path in task.status.written)
     return sorted({path for path in files if not is_in_scratch(service.spec.labels, path)})[:MAX_WRITTEN]
-
-
-def _repeats_until(service: Service, tasks: Sequence[Task]) -> int:
-    """Until when to say that the cluster repeats what Compose would have run once; 0 if it does not."""
-    spec = service.spec.task_template
-    if not follows_compose(service.spec.labels) or spec.restart_policy is not None or service.job_status is not None:
-        return 0
-    done = (task for task in tasks if task.status.state is TaskState.COMPLETE and task.spec == spec)
-    return max((changed_ns(task) + REPEAT_PERIOD for task in done), default=0)
 
 
 def block(task: Task) -> TaskBlock:

@@ -42,13 +42,26 @@ def test_finished_work_fails_no_update_and_wants_no_task(labels):
 
 
 @pytest.mark.parametrize("policy", [None, RestartPolicy(condition="any")])
-def test_work_that_is_repeated_unasked_is_a_problem(labels, policy):
+def test_work_without_a_restart_policy_is_done_once(labels, policy):
     async def main():
         async with world() as w:
             service = await w.create("exits:15", labels=labels, template={"restart_policy": policy})
             await asyncio.sleep(30)
-            problem = summarize(w.store.view(), w.service(service), clock()).problem
-            assert ('restart: "no"' in str(problem)) is (bool(labels) and policy is None)
+            summary = summarize(w.store.view(), w.service(service), clock())
+            is_done = bool(labels) and policy is None
+            assert (summary.row.running, summary.row.completed, summary.problem) == (not is_done, is_done, None)
+
+    run(main())
+
+
+def test_a_task_without_a_restart_policy_returns_after_a_crash(labels):
+    async def main():
+        async with world() as w:
+            service = await w.create("dies:15", labels=labels)
+            await w.until(lambda: w.running(service))
+            [first] = w.running(service)
+            await asyncio.sleep(30)
+            assert [task.id != first.id for task in w.running(service)] == [True]
 
     run(main())
 

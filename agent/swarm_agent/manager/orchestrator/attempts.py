@@ -31,7 +31,7 @@ def should_restart(task: Task, history: Sequence[Task]) -> bool:
     restarts with this spec version count as attempts; with a window, only those within it before the task ended. For
     jobs, *any* means *on-failure*."""
     policy = restart_policy(task.spec)
-    if policy.condition == "none":
+    if policy.condition == "none" or stays_complete(task):
         return False
     if task.status.state is TaskState.COMPLETE and (policy.condition == "on-failure" or task.job_iteration is not None):
         return False
@@ -40,6 +40,14 @@ def should_restart(task: Task, history: Sequence[Task]) -> bool:
     until_now = [other for other in history if other.created_at <= task.created_at]
     attempts = _within(policy, _attempts(task, until_now), changed_ns(task))
     return sum(number for _, number in attempts) < policy.max_attempts
+
+
+def stays_complete(task: Task) -> bool:
+    """Whether a project's task without a restart policy has exited with code 0. As in Compose, it does not run again.
+
+    A task that obeys the stop signal of its host or its engine is reported as failed, so it does come back."""
+    is_unstated = task.spec.restart_policy is None and task.job_iteration is None
+    return task.status.state is TaskState.COMPLETE and is_unstated and follows_compose(task.service_labels)
 
 
 def has_done_its_work(service: Service, task: Task) -> bool:
@@ -54,6 +62,8 @@ def finished_slots(service: Service, tasks: Sequence[Task]) -> int:
     """How many slots of a Compose project's service want no task, because they have done their work."""
     if not follows_compose(service.spec.labels) or not _runs_once(service):
         return 0
+    if not any(task.status.state is TaskState.COMPLETE for task in tasks):  # the common case
+        return 0
     return sum(has_done_its_work(service, history[-1]) for history in by_slot(tasks, mode_of(service.spec)).values())
 
 
@@ -62,7 +72,8 @@ def _runs_once(service: Service) -> bool:
     spec = service.spec.task_template
     check = spec.container.healthcheck
     is_probed = check is not None and check.test[:1] not in ([], ["NONE"])
-    return service.job_status is not None or (restart_policy(spec).condition == "none" and not is_probed)
+    may_end = spec.restart_policy is None or restart_policy(spec).condition == "none"
+    return service.job_status is not None or (may_end and not is_probed)
 
 
 def count_attempts(new: Task, history: Sequence[Task]) -> Attempts | None:

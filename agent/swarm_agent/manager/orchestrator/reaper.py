@@ -4,8 +4,8 @@
   be running them.
 * Each slot keeps a limited number of tasks (5 by default), including the live one. Beyond that, the oldest ended tasks
   are deleted. These are kept: the newest task of a slot without a live task (it shows that the slot must
-  stay empty), the tasks of an update in progress, attempts that no task has counted yet (attempts.py), and a task
-  whose anonymous volume its successor has yet to take over.
+  stay empty), the tasks of an update in progress, attempts that no task has counted yet (attempts.py), a task
+  whose anonymous volume its successor has yet to take over, and the last one that has done its work (way_back.py).
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from swarm_agent.model.objects import Task
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.volume.kept_folders import covers, kept_mounts
 
-from .attempts import needs_history
+from .attempts import needs_history, stays_complete
 from .defaults import history_limit
 from .service_plan import ServicePlan
 
@@ -40,7 +40,8 @@ def reap_history(plan: ServicePlan) -> None:
             continue
         others = tasks if any(is_live(task) for task in tasks) else tasks[:-1]
         old = [task for task in others if _may_go(task) and not (updating and task.update == updating)]
-        old = [task for task in old if not _has_awaited_data(task, tasks)]
+        last_done = next(filter(stays_complete, reversed(tasks)), None)
+        old = [task for task in old if task is not last_done and not _has_awaited_data(task, tasks)]
         plan.delete(old[: len(tasks) - limit])
         if plan.more:
             return

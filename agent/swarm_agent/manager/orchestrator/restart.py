@@ -47,7 +47,7 @@ from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import rfc3339
 from swarm_client.rules.reasons import FOR_DEPENDENCY
 
-from .attempts import should_restart
+from .attempts import should_restart, stays_complete
 from .defaults import STOP_TIMEOUT, restart_policy, update_config
 from .faults import may_write_unseen, needs_stand_in
 from .service_plan import ServicePlan
@@ -64,13 +64,13 @@ def is_rolling_back(service: Service) -> bool:
 def updatable(tasks: list[Task], *, rolling_back: bool) -> list[Task]:
     """The tasks that represent a slot, oldest first: its live tasks, or else its newest task if that must not be
     restarted. Such a slot is not refilled, but an update still reaches it. An empty list means that the slot must be
-    refilled. A rollback always refills all slots."""
+    refilled. A rollback refills all slots, except those whose work is done."""
     if len(tasks) == 1 and is_live(tasks[0]):
         return tasks
     live = [task for task in tasks if is_live(task)]
     if live:
         return live
-    if not tasks or rolling_back or should_restart(tasks[-1], tasks):
+    if not tasks or (rolling_back and not stays_complete(tasks[-1])) or should_restart(tasks[-1], tasks):
         return []
     return [tasks[-1]]
 

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from dataclasses import replace
 
 from ..api.objects import list_blobs, list_networks, list_tasks
-from ..api.parts import labels_of
+from ..api.parts import container_of, labels_of
 from ..api.reading import Access
 from ..api.schema import Service, ServiceSpec
 from ..resources import history
@@ -75,9 +75,11 @@ def _find_dependencies(
 
 
 def is_one_shot(service: Service, state: State) -> bool:
-    """Return whether the service is meant to run once, or has done so."""
+    """Return whether the service is meant to run once, or has done so. A worker whose next version exits has not."""
     present = state.services.get(service["Spec"]["Name"])
-    states = {task["Status"]["State"] for task in state.list_tasks(present)} if present else set()
+    tasks = state.list_tasks(present) if present else []
+    own = [task for task in tasks if task["Spec"].get("ContainerSpec") == container_of(service["Spec"])]
+    states = {task["Status"]["State"] for task in own or tasks}
     is_done = "complete" in states and progress.is_finite(service) and not progress.is_server(service)
     return progress.runs_once(service) or (is_done and "running" not in states)
 

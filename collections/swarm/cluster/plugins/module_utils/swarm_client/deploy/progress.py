@@ -6,7 +6,16 @@ from collections import Counter
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 
-from ..api.parts import answer_check_of, container_of, labels_of, ports_of, restart_policy_of, spec_of, update_state_of
+from ..api.parts import (
+    answer_check_of,
+    container_of,
+    labels_of,
+    ports_of,
+    restart_policy_of,
+    spec_of,
+    template_of,
+    update_state_of,
+)
 from ..api.schema import AnswerCheck, Node, Service, Task, TaskSpec
 from ..resources import rollout
 from ..resources.routes import HOST_LABEL
@@ -14,6 +23,7 @@ from ..resources.service_values import mode_of
 from ..rules import job_labels, reasons
 from ..rules.programs import SETTING_UP
 from ..rules.values import SECOND
+from .desired import COMPOSE_LABEL
 
 WAITING, WORKING, LIVE, UP, READY, FAILED = "waiting", "working", "live", "up", "ready", "failed"
 """A service that is UP has all its tasks. It is READY when they have lasted. One that is LIVE has all its new tasks,
@@ -47,11 +57,20 @@ class Status:
     answers_badly: bool = False
 
 
+def ends_only_by_success(service: Service) -> bool:
+    """Return whether a project's service has no restart policy. The cluster replaces its tasks unless they exit
+    with code 0."""
+    spec = service["Spec"]
+    is_unstated = "RestartPolicy" not in template_of(spec) and not mode_of(spec).endswith("-job")
+    return is_unstated and labels_of(spec).get(COMPOSE_LABEL) == "true"
+
+
 def is_finite(service: Service) -> bool:
     """Return whether the service's tasks may end without being replaced."""
     policy = restart_policy_of(service["Spec"])
     condition, attempts = policy.get("Condition") or "any", policy.get("MaxAttempts")
-    return bool(mode_of(service["Spec"]).endswith("-job") or condition != "any" or attempts)
+    is_limited = condition != "any" or bool(attempts) or ends_only_by_success(service)
+    return is_limited or mode_of(service["Spec"]).endswith("-job")
 
 
 def is_server(service: Service) -> bool:
@@ -86,6 +105,12 @@ def runs_once(service: Service) -> bool:
     is_final = restart_policy_of(service["Spec"]).get("Condition") == "none"
     is_job = mode_of(service["Spec"]).endswith("-job")
     return is_job or (is_final and not is_server(service) and not _has_health_check(service))
+
+
+def may_run_once(service: Service) -> bool:
+    """Return whether exit code 0 would mean that its work is done. Until it exits, it may as well be a worker."""
+    is_undecided = ends_only_by_success(service) and not is_server(service) and not _has_health_check(service)
+    return is_undecided or runs_once(service)
 
 
 def may_set_up_data(service: Service) -> bool:
@@ -150,7 +175,8 @@ def list_ended_slots(service: Service, tasks: list[Task]) -> list[str]:
     ended = [states[-1] for states in slots.values() if set(states) <= set(ENDED)]
     # Only a replica's slot must be filled: a global service may have left a node for good, and a job may still run.
     counts = mode_of(service["Spec"]) == "replicated" or len(ended) == len(slots)
-    return ended if is_finite(service) and counts else []
+    is_replaced = ends_only_by_success(service) and set(ended) != {"complete"}
+    return ended if is_finite(service) and counts and not is_replaced else []
 
 
 def judge_outcome(service: Service, tasks: list[Task]) -> str:

@@ -10,7 +10,7 @@ from ..api.errors import ClientError
 from ..api.objects import list_nodes, list_services, list_tasks
 from ..api.parts import restart_policy_of
 from ..api.schema import Service
-from ..deploy.progress import is_server, list_ended_slots
+from ..deploy.progress import ends_only_by_success, is_server, list_ended_slots
 from ..resources.health import problems, short_by_drains
 from ..resources.routes import describe_router_problem, find_floating_problems, read_routers
 from ..resources.volumes import list_managed_volumes
@@ -42,6 +42,7 @@ def list_completed_services(client: Client, services: list[Service]) -> list[str
     names = []
     for service in services:
         may_end = restart_policy_of(service["Spec"]).get("Condition") in ("none", "on-failure")
+        may_end = may_end or ends_only_by_success(service)
         status = service.get("ServiceStatus", {})
         desired, running = status.get("DesiredTasks"), status.get("RunningTasks")
         if may_end and desired and not running and not is_server(service):

@@ -41,9 +41,9 @@ _LIFE = {
     ),
     "no-restart": Difference(
         "A service without `restart`",
-        "stays down after it ends, and after a reboot",
-        "runs again",
-        'Write `restart: "no"` if it should run once. The plan names such a service, unless it looks like a server.',
+        "stays down after a crash or a reboot",
+        "runs again, until it exits with code 0",
+        'A server must outlive its host. Write `restart: "no"` if a failure must not be retried.',
     ),
     "restart-delay": Difference(
         "Restart after a crash",

@@ -84,7 +84,7 @@ def plan_repair(
     """Return the update for a service that was given a lost image, or None if it needs none. `tasks` are those of its
     newest spec. A job that has completed does not run again."""
     ended = set(progress.list_ended_slots(service, tasks))
-    if progress.runs_once(service) and ended == {"complete"}:
+    if progress.may_run_once(service) and ended == {"complete"}:
         return None
     repair = replace(swap_images(sent, ids), current=service)
     if repair.spec != sent.spec or progress.is_rolled_back(service):

@@ -2,8 +2,9 @@
 
 import pytest
 
-from tests.sim.users.project import Flaw, Project
+from tests.sim.users.project import PUBLISHED, Flaw, Project
 from tests.sim.users.search import check
+from tests.sim.users.sight import look
 from tests.sim.users.steps import Repeat
 from tests.sim.users.updates import BreakRegistry, Install, Publish, ReturnWithData, SetDefaultBackups, TakeDown, Update
 from tests.sim.users.wire import Fault, Strike
@@ -27,7 +28,7 @@ def test_the_printed_command_undoes_a_conversion_and_the_digest_is_not_tried_aga
     steps = Install(has_files=has_files), SetDefaultBackups(), CONVERTS_AND_FAILS, Update(), ReturnWithData(), Update()
     *_, failure, rollback, update = check(WIKI, *steps)
     assert (failure.code, rollback.code, update.code) == (1, 0, 0)
-    assert "That discards all that shop_db has written" in rollback.text and "has failed with it" in update.text
+    assert "That discards all that shop_db has written" in rollback.text and "web does not get" in update.text
 
 
 @pytest.mark.parametrize("number", range(1, 10))
@@ -58,3 +59,16 @@ def test_the_error_has_the_way_back_if_the_old_image_refuses_the_data(has_site):
 def test_a_project_that_was_down_returns_on_its_last_digest():
     *_, update = check(WIKI, Install(), SetDefaultBackups(), TakeDown(), Publish(is_seen=False), Update())
     assert update.code == 0
+
+
+@pytest.mark.parametrize("is_old_enough", [False, True])
+def test_a_new_worker_gets_the_digest_that_the_minimum_age_gives_the_application(is_old_enough):
+    class AddWorker(Update):
+        async def execute(self, user):
+            user.installation.document["services"]["worker"] = {"image": PUBLISHED, "command": "worker"}
+            user.terminal.write("compose.yaml", user.installation.document)
+            await super().execute(user)
+            declared = look(user.cluster).declared
+            assert [declared[it].version.number for it in ("web", "worker")] == [is_old_enough] * 2
+
+    check(WIKI, Install(), Publish(is_seen=is_old_enough), Publish(is_seen=False), AddWorker())

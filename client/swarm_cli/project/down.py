@@ -16,6 +16,7 @@ from swarm_client.deploy.checking import ask_cluster
 from swarm_client.deploy.data import writes
 from swarm_client.deploy.deployed import plan_down
 from swarm_client.deploy.desired import prefix_service
+from swarm_client.deploy.plan.downgrades import list_unrecorded_images
 from swarm_client.operations.maintenance import read_maintenance
 from swarm_client.project.plan_text import format_plan
 from swarm_client.resources import history, survey
@@ -99,7 +100,10 @@ def down(session: Session, options: argparse.Namespace, output: Output) -> None:
     is_final = options.forget or (leaving and not any(entry.kept for entry in state.history))
     if is_final and not losses:
         ask_on_terminal("No rollback can undo this. Continue?", options.yes)
-    with changing.recorded("removed", limit_origin(Origin(), only)) if leaving else contextlib.nullcontext():
+    recording = changing.recorded("removed", limit_origin(Origin(), only)) if leaving else contextlib.nullcontext()
+    with recording as recorder:
+        if recorder is not None:
+            recorder.failed_images = list_unrecorded_images(state, leaving)
         changing.apply(plan)
     if not only and (leaving or not state.services):  # afterwards, `docker compose down -v` cannot delete the volumes
         survey.await_release(stack.client, stack.name, options.timeout)

@@ -27,6 +27,7 @@ from swarm_client.deploy.image.images import find_built_services, is_available
 from swarm_client.deploy.image.spares import await_spares
 from swarm_client.deploy.kept import as_deployed
 from swarm_client.deploy.phases.confirming import await_urls
+from swarm_client.deploy.plan import downgrades
 from swarm_client.deploy.plan.staying import find_staying
 from swarm_client.deploy.reading import add_survey
 from swarm_client.deploy.retreat import Move, Retreat, describe_forward
@@ -91,8 +92,8 @@ def _roll_back(session: Session, options: argparse.Namespace, output: Output, re
     kept = as_deployed(stack.client, changing.state, entry)
     is_repair = entry == history.find_last_success(changing.state.history) != changing.state.history[-1]
     staying: dict[str, str] = {}
+    built = dict.fromkeys(find_built_services(stack.client, changing.state), "")
     if is_repair and options.number is None and data is None:
-        built = dict.fromkeys(find_built_services(stack.client, changing.state), "")
         staying = find_staying(changing.state, kept, {}, built)
     state, plan = prepare_rollback(stack.client, changing.state, kept, session.manager.uses_key, staying)
     outcome.plan = plan
@@ -112,6 +113,7 @@ def _roll_back(session: Session, options: argparse.Namespace, output: Output, re
     returning = data.services if data is not None else set()  # their images get the data that they have had
     others = replace(plan, changes=[it for it in plan.services.values() if it.name not in returning])
     plan.findings += databases.check_databases(services, changing.state, others, prefix_service, pull)
+    plan.findings += downgrades.check_rollback(changing.state, others, built, entry.number if data is None else None)
     if options.number not in (None, entry.number):
         plan.notes.append(f"Deployment {entry.number} has the same services as deployment {options.number}.")
     about = ", ".join(filter(None, (format_local_time(entry.created_at), entry.user, entry.commit)))

@@ -79,6 +79,9 @@ class Host(volume_host.Host):
     # --- programs ----------------------------------------------------------------------------------------------------
 
     def _set(self, task, state, error=""):
+        if state in (S.READY, S.RUNNING) and "-missing@" in task.spec.container.image:
+            self.containers.pop(task.id, None)
+            state, error = S.REJECTED, "No such image"
         if state is S.RUNNING and task.id not in self._programs.processes:
             self._programs.start(task)
             state = S.STARTING
@@ -118,7 +121,8 @@ class Host(volume_host.Host):
                     generation=job.generation, number=job.number, cause=job.cause,
                 )  # fmt: skip
                 listed.insert(0, snapshot)
-                world.saved[snapshot.id] = self.disk.data[part.name], self._programs.schemas[STACK]
+                versions = self._programs.schemas[STACK], self._programs.formats[STACK]
+                world.saved[snapshot.id] = self.disk.data[part.name], *versions
             elif job.snapshot is not None:
                 world.saved[job.id] = world.saved[job.snapshot.id]
             keeper = max(world.others(self), key=lambda host: host.powered).node_id
@@ -129,6 +133,6 @@ class Host(volume_host.Host):
 
     def _install(self, order):
         if order.origin is DataOrigin.RESTORE:
-            data, self._programs.schemas[STACK] = self.world.saved[order.copy_id]
+            data, self._programs.schemas[STACK], self._programs.formats[STACK] = self.world.saved[order.copy_id]
             self.disk.staging[order.copy_id] = self.world.writes[order.name] = data
         return super()._install(order)

@@ -38,6 +38,10 @@ class Process:
         self.version = Version.from_image(container.image) if is_application else Version(0)
 
     @property
+    def tag(self):
+        return self.task.spec.container.image.partition("@")[0].rpartition(":")[2]
+
+    @property
     def age(self):
         return now() - self.started
 
@@ -60,6 +64,8 @@ class Programs:
         self._world = world
         self.processes: dict[str, Process] = {}
         self.schemas = Counter()
+        self.formats = Counter()  # for each stack, the newest version of its database that has opened the data
+        self.too_old: list[str] = []  # the images that have opened a volume which a newer one has converted
         self.started: list[Process] = []
         self._locked_until = {}  # by stack
 
@@ -71,7 +77,13 @@ class Programs:
             self.schemas[process.stack] = max(self.schemas[process.stack], process.version.schema)
         # Every other version of the published application refuses data that a later one has converted.
         is_too_old = process.is_published and process.version.schema < self.schemas[process.stack]
+        if is_too_old and task.spec.container.mounts:
+            self.too_old.append(process.version.image)
         match process.program:
+            case "db":
+                self._open_database(process)
+            case "seed":
+                process.ends_after, process.succeeds = 1, Flaw.CRASH not in flaws
             case "web" if Flaw.CRASH in flaws or (is_too_old and process.version.number % 2):
                 process.listens_after, process.ends_after = math.inf, 1
             case "web" if Flaw.PORT in flaws and HOST in task.service_labels:  # its host ends it
@@ -92,6 +104,14 @@ class Programs:
                 process.upstream_id = self._resolve(process)
                 if not process.upstream_id:
                     process.listens_after, process.ends_after = math.inf, 0
+
+    def _open_database(self, process):
+        number, _dash, ending = process.tag.partition("-")
+        if int(number) < self.formats[process.stack]:
+            self.too_old.append(process.task.spec.container.image)
+        self.formats[process.stack] = max(self.formats[process.stack], int(number))
+        if ending == "crash":
+            process.ends_after = 3
 
     def finish(self, process):
         """Do what a program does before it exits by itself."""

@@ -8,6 +8,7 @@
 6. A verdict depends only on this release and the last good one.
 7. Nothing waits for what can no longer happen.
 8. No data and no other stack is touched without consent, and harmless steps need none.
+9. No old version opens a volume that a newer one has converted, unless the user orders that.
 
 Each exception says why the product is right there.
 """

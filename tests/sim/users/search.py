@@ -15,6 +15,7 @@ from tests.sim import virtual_time
 
 from .blocking import take_over_process
 from .cluster import Cluster
+from .databases import draw_database_steps
 from .project import Project
 from .rules import Violation
 from .steps import Command, DeclareService, Deploy, Repeat, RollBackService, describe, draw_fault, list_kinds
@@ -23,7 +24,7 @@ from .updates import draw_update_steps
 from .user import User
 
 MOST_STEPS = 7
-UPDATES_EVERY = 7  # the share of the seeds that are about other people's software
+UPDATES_EVERY = 7  # the share of the seeds that are about other people's application, or else their database
 
 
 @dataclass(frozen=True)
@@ -69,7 +70,7 @@ def draw_sequence(seed):
     if seed % UPDATES_EVERY == UPDATES_EVERY - 1:
         project = Project(database=True, visitors=project.visitors, key=project.key)
         fault_rate = rng.choice([0, 0.2, 0.5])
-        first, *steps = draw_update_steps(rng)
+        first, *steps = draw_database_steps(rng) if seed // UPDATES_EVERY % 2 else draw_update_steps(rng)
         return Sequence(project, (first, *(_disturb(it, rng, fault_rate) for it in steps)), seed)
     of_service = [DeclareService, RollBackService]
     if rng.random() < 0.15:

@@ -24,6 +24,7 @@ class Installation:
     """`failed`: the versions that a deployment has seen to fail. `way_back`: the last advised rollback with data."""
 
     volumes: list[str]
+    document: dict  # the compose file
     good: dict[int, object] = field(default_factory=dict)  # the version of each successful deployment
     failed: set = field(default_factory=set)
     interrupted: set = field(default_factory=set)  # bad ones, whose failure a fault may have hidden
@@ -61,8 +62,9 @@ class Install(Step):
         web |= {"depends_on": ["db"], "volumes": ["files:/files"] * self.has_files, "restart": "always"}
         services = {name: it | {"healthcheck": {"test": "check"}} for name, it in (("db", db), ("web", web))}
         volumes = dict.fromkeys(["data", *["files"] * self.has_files])
-        user.terminal.write("compose.yaml", {"name": STACK, "services": services, "volumes": volumes})
-        user.installation = Installation([VOLUME, *[FILES] * self.has_files])
+        document = {"name": STACK, "services": services, "volumes": volumes}
+        user.terminal.write("compose.yaml", document)
+        user.installation = Installation([VOLUME, *[FILES] * self.has_files], document)
         act = await user.act(user.terminal.type(f"deploy --timeout {TIMEOUT}"))
         assert act.result.code == 0 or not _find_version(act.after).is_good, act.result.text
         _note_success(user, act)
@@ -168,7 +170,9 @@ class Update(Command):
         installation.failed |= tried
         if not tried or "/" not in act.before.pages or former != installation.good[max(installation.good)]:
             return
-        if former.schema >= after.schema:
+        if FILES in installation.volumes:  # nobody can tell whether the new image has converted them
+            require("is not rolled back" in act.result.error, 9, "the error does not say what stays")
+        if former.schema >= after.schema and FILES not in installation.volumes:
             require(_find_version(after) == former and "/" in after.pages, 3, "a bad version has not gone back")
         elif _has_default_backups(user.cluster):
             require("--with-data" in act.result.error, 3, "the error names no way back")

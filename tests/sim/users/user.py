@@ -97,6 +97,8 @@ class User:
 
     def check_data(self):
         require(not self.cluster.errors, 8, "data was lost, or the cluster has crashed", self.cluster.errors[:1])
+        too_old = self.cluster.programs.too_old
+        require(not too_old, 9, "an old version has opened data that a newer one has converted", too_old)
         require(not self.cluster.killed_migrations, 4, "a migration was killed unasked")
 
     @staticmethod

@@ -116,8 +116,11 @@ async def test_data_and_the_failure_action_decide_what_stays(shop, faults, image
         output = await release(shop, 2, code=1, other={"image": f"{image}:2", **other})
         assert read_tags(shop) == OLD | {"other": 2 if stays else 1}
         told = "another image than deployment 1: shop_other\n" if _attempt else "shop_other is not rolled back, because"
-        assert (told in output) == ("`swarm rollback 1`" in output) == stays
-    await shop("rollback 1 --yes")
+        consent = " --allow database:other" if stays and target else ""
+        assert (told in output) == (f"`swarm rollback 1{consent}`" in output) == stays
+    if consent:
+        assert "may have converted" in await shop("rollback 1 --yes", code=1)
+    await shop(f"rollback 1 --yes{consent}")
     assert read_tags(shop) == OLD | {"other": 1}
 
 

@@ -28,6 +28,9 @@ No slot starts while a dependency is unmet (dependencies.py). A job that has fai
 Tasks with managed volumes are always replaced stop-first, and not while a volume would keep the new task waiting.
 A service with a volume for each slot also waits for its other slots (slots.py). A task is not stopped while a failed
 check of its host would keep the new task waiting (faults.py).
+
+A project's failed update pauses if its rollback would do harm, such as to start an old database on converted data
+(way_back.py).
 """
 
 from __future__ import annotations
@@ -68,6 +71,7 @@ from .slots import why_needed
 from .stop_first import finds_room_soon, is_unplaceable, obstacle
 from .tasks import Cause, SlotKey, changed_ns, created_ns, ended_by_itself, is_waiting, slot_of
 from .volumes import replaces_in_place, update_obstacle
+from .way_back import explain_harm
 
 ROLLING_BACK = (UpdatePhase.ROLLBACK_STARTED, UpdatePhase.ROLLBACK_COMPLETED)
 STOP_FIRST = "; replacing tasks stop-first, because "
@@ -300,11 +304,14 @@ def _pause_or_roll_back(plan: ServicePlan, status: UpdateStatus, config: UpdateC
     """Apply the failure action: roll back or pause. A failed rollback is always paused. `job`: its obstacle."""
     service = plan.service
     rollback = status.state == UpdatePhase.ROLLBACK_STARTED
-    if config.failure_action == "rollback" and not rollback and service.previous_spec is not None:
+    previous = service.previous_spec if config.failure_action == "rollback" and not rollback else None
+    if previous is not None and (harm := explain_harm(plan, previous.task_template)):
+        why += f"; it is not rolled back, because {harm}"
+    elif previous is not None:
         check, ended = service.answer_check, UpdateStatus(message=f"update rolled back {why}", obstacle=job)
         plan.change_service(
             answer_check=check if check is not None and check.state is CheckState.FAILED else None,
-            spec=service.previous_spec,
+            spec=previous,
             # The API always sets a spec version. If it is missing, use any version that no task has.
             spec_version=service.previous_spec_version or Version(index=service.version.index + 1),
             previous_spec=None,

@@ -18,6 +18,8 @@ from ..rules.reasons import omit_advice
 from .changes import Change, Plan, Remove
 from .deployed import read_deployed
 from .desired import Options
+from .image.images import find_built_services
+from .plan.downgrades import list_downgrades
 from .progress import FAILED, READY, WORKING, Status
 from .returning import describe_proxy_restart, plan_proxy_restart, prepare_forward
 from .rollout.applying import Applier
@@ -101,9 +103,12 @@ class Retreat:
         self, stack: str, back: Move, versions: Iterable[dict[str, ServiceSpec]], spared: Collection[str]
     ) -> Move | None:
         """Try these versions in turn, after `back` was refuted. Return the move to the first that is better."""
-        for specs in versions:
+        for attempt, specs in enumerate(versions):
             self.tell("The old version fails the check. Going forward again.")
             state = read_deployed(self.access, stack)
+            if attempt:  # the last attempt may have brought a newer image than this version has
+                built = dict.fromkeys(find_built_services(self.access.client, state), "")
+                spared = {*spared, *(it.name for it in list_downgrades(state, specs.values(), built))}
             state, plan = prepare_forward(self.access.client, state, specs, self.options.uses_key, spared)
             move = self.move(state, plan, "new")
             if move.error is not None:  # the other services may be enough for the site

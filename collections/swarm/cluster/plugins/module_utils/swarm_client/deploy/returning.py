@@ -25,6 +25,7 @@ from ..rules.findings import Consent
 from . import progress
 from .changes import Plan, Remove, Repeat, describe_migrations
 from .checking import find_contested_names
+from .checks.databases import DATABASE
 from .checks.variables import review_rollback
 from .data import folder_reading, merges, writes
 from .data.backup_plans import advise_data_restore, advise_rollback_with_data
@@ -32,6 +33,7 @@ from .deployed import collect_specs, plan_restart, read_deployed
 from .desired import Desired
 from .graphs import collect_reachable, parse_dependencies
 from .kept import as_deployed
+from .plan.downgrades import list_downgrades
 from .plan.proxies import may_restart
 from .plan.staying import INITIALISING, find_newly_guarded, find_staying
 from .rollback import find_newer_jobs, find_refutation, plan_rollback
@@ -122,7 +124,8 @@ class FailedRelease:
         command = [] if is_migrating else advise_rollback_with_data(state, good.number)
         if (reasons or leftovers) and not is_harmful:
             without = ", on their present data" if command else ""
-            report.append(f"`swarm rollback {good.number}` returns these services too{without}.")
+            words = " ".join([str(good.number), *self._list_consents(state, kept)])
+            report.append(f"`swarm rollback {words}` returns these services too{without}.")
         report += command if reasons or leftovers else []
         migrations = [it for it in find_newer_jobs(former, state) if it not in self.plan.smoke_tests]
         report += [describe_migrations(migrations, old)] if old and migrations else []
@@ -165,12 +168,20 @@ class FailedRelease:
         planned = {*(change.name for change in self.plan.services.values()), *self.plan.removed_services}
         return former, {*former, *state.services} - planned
 
+    def _collect_builds(self, state: State) -> dict[str, str]:
+        """Return the base image, or "", of each service that the project builds."""
+        steps = (self.desired.whole or self.desired).steps
+        return {state.to_full_name(short): it.get("base_image", "") for short, it in steps.items() if it["build"]}
+
+    def _list_consents(self, state: State, kept: dict[str, KeptService]) -> list[str]:
+        """Return the options that a rollback to these services needs for its old images."""
+        downgrades = list_downgrades(state, (it["Spec"] for it in kept.values()), self._collect_builds(state))
+        return sorted({f"--allow {DATABASE.name}:{state.to_short_name(it.name)}" for it in downgrades})
+
     def _explain_staying(self, state: State, former: dict[str, KeptService], untouched: set[str]) -> dict[str, str]:
         steps, specs = (self.desired.whole or self.desired).steps, collect_specs(state)
         actions = {state.to_full_name(short): step.get("failure_action", "") for short, step in steps.items()}
-        built = {
-            state.to_full_name(short): step.get("base_image", "") for short, step in steps.items() if step["build"]
-        }
+        built = self._collect_builds(state)
         reasons = find_newly_guarded(state, former) | find_staying(state, former, actions, built)
         reasons |= dict.fromkeys(self.foreign, "another client has changed it")
         staying = map(state.to_short_name, reasons)

@@ -6,15 +6,15 @@ from typing import Any
 
 from ..api.parts import container_of, ports_of, replicas_of
 from ..api.schema import ServiceSpec
+from ..rules.conversions import SYSTEM_PATHS
 from .routes import read_route_claims
 
 PRUNE = "--prune (prune in Ansible)"
-_OF_THE_SYSTEM = ("/dev/", "/etc/localtime", "/etc/timezone", "/proc/", "/run/", "/sys/", "/var/run/")
 
 
 def is_system_path(path: str) -> bool:
     """Return whether a host path belongs to the operating system, and so holds no service's data."""
-    return f"{path}/".startswith(_OF_THE_SYSTEM)
+    return f"{path}/".startswith(SYSTEM_PATHS)
 
 
 def _list_data_mounts(spec: ServiceSpec) -> set[tuple[str, str]]:

@@ -15,11 +15,13 @@ from ...resources.service import REFERENCES, force, reference_to, service_plan, 
 from ...resources.service_values import image_name
 from ...resources.stack import PAUSED, full_params
 from ...rules import levels
+from ...rules.conversions import REVERSIBLE
 from ...rules.job_labels import CRON, ON_DEMAND
 from ...rules.programs import AWAITED
 from ...rules.values import SECOND
 from .. import progress
 from ..changes import DeclareService, Repeat
+from ..data.conversions import is_declared_reversible
 from ..desired import COMPOSE_LABEL, Desired
 from ..state import BUILDS, Image, State
 from . import reruns
@@ -62,16 +64,27 @@ def plan_service(
     if params["mode"].endswith("-job"):
         return _declare_service(short, params, repeat, state, is_old_job)
 
-    def declare(is_awaited: bool) -> DeclareService | None:
-        labelled = {**params, "labels": params["labels"] | ({AWAITED: "true"} if is_awaited else {})}
+    def declare(hints: set[str]) -> DeclareService | None:
+        labelled = {**params, "labels": params["labels"] | dict.fromkeys(sorted(hints), "true")}
         if read(params, "update_config.monitor") is not None:
             return _declare_service(short, labelled, repeat, state, is_old_job=False)
         return _declare_with_monitor(short, labelled, repeat, state)
 
-    conditions = {step["after"].get(short) for step in (desired.whole or desired).steps.values()}
-    is_awaited = "healthy" in conditions and state.level >= levels.DATA_NOTES
-    change = declare(AWAITED in present)  # that label alone changes no service
-    return declare(is_awaited) if change and is_awaited != (AWAITED in present) else change
+    old_hints = present.keys() & {AWAITED, REVERSIBLE}
+    hints = _choose_hints(short, planned, desired.whole or desired, state)
+    change = declare(old_hints)  # these labels alone change no service
+    return declare(hints) if change and hints != old_hints else change
+
+
+def _choose_hints(short: str, planned: ServiceSpec, whole: Desired, state: State) -> set[str]:
+    """Return the labels that tell the agents what only the project's files show."""
+    hints = set()
+    conditions = {step["after"].get(short) for step in whole.steps.values()}
+    if "healthy" in conditions and state.level >= levels.DATA_NOTES:
+        hints.add(AWAITED)
+    if state.level >= levels.SAFE_DEFAULTS and is_declared_reversible(whole, short, planned):
+        hints.add(REVERSIBLE)
+    return hints
 
 
 def _declare_with_monitor(short: str, params: Json, repeat: Repeat | None, state: State) -> DeclareService | None:
@@ -201,7 +214,7 @@ def find_repeat_reason(service: Service, backends: list[str], state: State) -> R
     if set(ended) - {"complete"}:
         return Repeat.FAILED
     # Older agents would roll an update back if its task exits, so there only a clear case counts.
-    may_have_stopped = ended and state.level >= levels.COMPOSE_TASKS and not progress.runs_once(service)
+    may_have_stopped = ended and state.level >= levels.COMPOSE_TASKS and not progress.may_run_once(service)
     if may_have_stopped or (ended and progress.is_server(service)):
         return Repeat.STOPPED
     if has_old_address(state, service, backends):

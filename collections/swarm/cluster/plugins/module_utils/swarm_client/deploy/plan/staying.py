@@ -4,15 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from ...api.parts import image_of, labels_of
+from ...api.parts import labels_of
 from ...api.schema import KeptService, ServiceSpec
-from ...resources.stack_successors import list_common_data
+from ...rules.conversions import describe_conversion
 from ...rules.route_labels import only_adds_guards
 from .. import progress
-from ..data import stores
+from ..data import conversions, stores
 from ..state import State
 
 INITIALISING = "it is still initialising its data"
+_IF_IT_NEVER_CONVERTS = "; if it never does, write deploy.update_config.failure_action: rollback"
 
 
 def find_staying(
@@ -22,7 +23,6 @@ def find_staying(
     `failure_action` that the files state, and `built` the base image, or "", of each service that the project builds.
     All are by their names in the cluster."""
     reasons = {}
-    specs = [it["Spec"] for it in state.services.values()]
     for name, service in state.services.items():
         spec, action = service["Spec"], actions.get(name, "")
         if spec == former.get(name, {}).get("Spec"):
@@ -31,12 +31,10 @@ def find_staying(
             reasons[name] = f"its failure_action is {action}"
         elif any(map(progress.is_setting_up, state.list_tasks(service))):
             reasons[name] = INITIALISING
-        elif not action and not progress.runs_once(service) and (source := _find_reopened_data(spec, former, state)):
-            reason = f"its new image may have converted the data in {source}"
-            if stores.is_database(spec, built.get(name, "")):
-                reasons[name] = reason
-            elif name not in built and not stores.is_application(spec, specs):
-                reasons[name] = f"{reason}; if it never does, write deploy.update_config.failure_action: rollback"
+        elif not action and not progress.runs_once(service) and conversions.owns_format(spec, state, built):
+            advice = "" if stores.is_database(spec, built.get(name, "")) else _IF_IT_NEVER_CONVERTS
+            if source := _find_reopened_data(spec, former, state):
+                reasons[name] = describe_conversion(source) + advice
     return reasons
 
 
@@ -53,5 +51,5 @@ def find_newly_guarded(state: State, former: dict[str, KeptService]) -> dict[str
 def _find_reopened_data(spec: ServiceSpec, former: dict[str, KeptService], state: State) -> str:
     """Return data that the service had with another image, also under a former name; "" if there is none."""
     earlier = [it["Spec"] for name, it in former.items() if name == spec["Name"] or name not in state.services]
-    others = [it for it in earlier if image_of(it) != image_of(spec)]
-    return min((source for it in others for source in list_common_data(it, spec)), default="")
+    sources = (conversions.find_converted_data(state, it, spec) for it in earlier)
+    return min(filter(None, sources), default="")

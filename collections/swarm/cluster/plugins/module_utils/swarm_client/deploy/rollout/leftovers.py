@@ -8,12 +8,13 @@ from __future__ import annotations
 import enum
 from dataclasses import dataclass
 
-from ...api.parts import labels_of, replicas_of, spec_of, update_state_of
+from ...api.parts import image_of, labels_of, replicas_of, spec_of, update_state_of
 from ...api.schema import Service, Task
 from ...resources.service_values import mode_of
 from ...rules.reasons import FOR_NODE, read_wait
 from .. import progress
 from ..changes import DeclareService
+from ..data.conversions import endangers_data
 
 
 class Step(enum.Enum):
@@ -45,7 +46,9 @@ def plan_withdrawal(change: DeclareService, service: Service, tasks: list[Task])
         return Withdrawal(Step.LEAVE if placed else Step.REMOVE)
     if update_state_of(service) in ("updating", "paused"):
         may_go_back = service["Spec"].get("UpdateConfig", {}).get("FailureAction") == "rollback"
-        return Withdrawal(Step.ROLL_BACK if may_go_back else Step.LEAVE)
+        is_retry = image_of(spec_of(change.current)) != image_of(service.get("PreviousSpec"))
+        may_have_converted = endangers_data(service) and (is_retry or any(it.get("NodeID") for it in run))
+        return Withdrawal(Step.ROLL_BACK if may_go_back and not may_have_converted else Step.LEAVE)
     if mode == "global":
         return Withdrawal(Step.LEAVE if placed or change.current else Step.REMOVE)
     replicas = max(len(placed), replicas_of(spec_of(change.current)) or 0)

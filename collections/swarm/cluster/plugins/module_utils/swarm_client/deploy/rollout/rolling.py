@@ -20,6 +20,7 @@ from ...rules.reasons import counts_requests
 from .. import progress
 from ..changes import BackUp, BuildImage, DeclareService, Plan, Remove, describe_migrations
 from ..checks.variables import mask_log_line
+from ..data.conversions import endangers_data
 from ..desired import STARTED, Options
 from ..image.images import collect_image_ids
 from ..progress import FAILED, LIVE, READY, UP, WAITING, WORKING, Status, Watch
@@ -232,7 +233,8 @@ class Rollout:
             own = {"service": {service["ID"]: True}}
             newest = list_tasks(self._client, filters={**own, "_up-to-date": {"true": True}})
             if repair := plan_repair(change, ids, service, newest):
-                if change.current and not progress.runs_once(service) and not progress.is_rolled_back(service):
+                may_go_back = not progress.runs_once(service) and not endangers_data(service)
+                if change.current and may_go_back and not progress.is_rolled_back(service):
                     # Otherwise a failure of the repair would roll the service back to the lost image.
                     self._applier.withdraw_tasks(service, Withdrawal(Step.ROLL_BACK))
                     repair = replace(repair, current=inspect_service(self._client, change.name))

@@ -167,7 +167,7 @@ async def test_a_service_stays_with_data_that_it_has_gained(shop):
     await shop.deploy(1)
     await shop.deploy(2, volumes=["a:/data", "/srv:/srv"])
     before = shop.spec()
-    assert "keeps shop_a at /data" in await shop("rollback --yes")
+    assert "keeps shop_a at /data" in await shop("rollback --yes --allow database:web")
     after = shop.spec()
     assert after.task_template.container_spec.mounts == before.task_template.container_spec.mounts
     assert (after.task_template.placement, after.update_config) == (

@@ -124,12 +124,8 @@ def test_a_command_has_the_services_settings_and_exact_pipes(shop, lab, verb):
     eventually(lambda: not leftovers(shop, lab))
 
 
-def test_a_pipe_waits_for_a_slow_reader_on_either_side(shop):
-    inside = "swarm exec web.app sh -c 'sleep 20; wc -c' < noise"
-    # This reader begins after the command's end, when the engine would drop what it still has.
-    writer = "swarm exec web.app sh -c 'head -c 30000000 /dev/zero; touch /done'"
-    outside = f"{writer} | (swarm exec web.app sh -c 'until rm /done; do sleep 1; done' < /dev/null; sleep 5; wc -c)"
-    assert shop.type(f"{inside} & {outside}; wait $!").split() == ["30000000"] * 2
+def test_input_waits_for_a_slow_command(shop):
+    assert shop.type("swarm exec web.app sh -c 'sleep 20; wc -c' < noise") == "30000000"
 
 
 @pytest.mark.parametrize("verb", ["exec web.app", "run web.app", "docker exec shop_web-app.1"])

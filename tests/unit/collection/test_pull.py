@@ -1,4 +1,4 @@
-"""`swarm deploy --pull` fails if it cannot tell whether a registry has a newer build."""
+"""A deployment with --pull or `pull_policy` fails if it cannot tell whether a registry has a newer build."""
 
 import json
 
@@ -29,7 +29,7 @@ DOWN = 500, {"message": "dial tcp: connection refused"}
         (IMAGE, DOWN, DOWN, 0),
     ],
 )
-async def test_only_the_flag_needs_the_registry(shop, monkeypatch, image, first, later, code):  # noqa: F811
+async def test_only_a_pull_needs_the_registry(shop, monkeypatch, image, first, later, code):  # noqa: F811
     exchange = Connection.exchange
 
     def answer(self, method, target, *rest):
@@ -39,9 +39,11 @@ async def test_only_the_flag_needs_the_registry(shop, monkeypatch, image, first,
 
     monkeypatch.setattr(Connection, "exchange", answer)
     status, body = first
-    await shop.deploy(1, image=image, pull_policy="always")
+    await shop.deploy(1, image=image)
     status, body = later
     await shop("deploy")
     told = await shop("deploy --pull", code=code)
     assert ("leave out --pull" in told) == bool(code)
     assert not code or "Hosts may run" not in told
+    shop.write(1, image=image, pull_policy="always")
+    assert ("leave out pull_policy" in await shop("deploy", code=code)) == bool(code)

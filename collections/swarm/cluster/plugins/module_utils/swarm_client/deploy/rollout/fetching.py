@@ -155,18 +155,29 @@ def find_forbidden_images(services: Services, desired: Desired, state: State, op
 
 
 def find_failed_pulls(services: Services, desired: Desired, state: State, options: Options) -> Iterator[Finding]:
-    """Yield a refusal for each tag whose newest build --pull could not look up."""
-    for short, image in state.images.items() if options.pull_bases else ():
-        declared = desired.services[short]["image"]
-        if desired.steps[short]["build"] or "@" in declared:
+    """Yield a refusal for each tag whose newest build was asked for, and could not be looked up."""
+    for short, image in state.images.items():
+        declared, order = desired.services[short]["image"], _name_pull_order(short, desired, options)
+        if not order or desired.steps[short]["build"] or "@" in declared:
             continue
         name = image_name(declared)
         error = services.failures.get(name)
         if error and _may_be_in_registry(name, error, is_pinned="@" in image.reference):
             reason = omit_advice(error.reason).rstrip(".")  # no grant gets a newer build
-            remedy = "Check the registry and your `docker login`, or leave out --pull. No service was changed."
+            remedy = f"Check the registry and your `docker login`, or leave out {order}. No service was changed."
             fact = desired.prefix_place(short, "Image", f"cannot look up the newest build of {name}: {reason}")
             yield Finding(NO_IMAGE, name, fact, remedy)
+
+
+def _name_pull_order(short: str, desired: Desired, options: Options) -> str:
+    """Return what asks for the newest build of a service's tag, or "". For a stack file, Docker only warns."""
+    if options.pull_bases:
+        return "--pull"
+    if desired.stack_file or options.min_age is not None:
+        return ""
+    if options.resolve_image == "always":
+        return "resolve_image"
+    return "pull_policy" if desired.steps[short]["pull"] else ""
 
 
 def _may_be_in_registry(name: str, error: ClientError, *, is_pinned: bool) -> bool:

@@ -39,6 +39,11 @@ def chosen(service, declared=("/db",), current=None, level=4):
         ({"labels": {"swarm.volumes.scratch": "/tmp/, /run"}}, ["/db", "/tmp", "/run"], ("/db",)),
         (using(replicas=3, labels={"swarm.volumes": "managed"}), ["/db"], ("/db",)),
         (using("slot", replicas=3), ["/db"], ("/db",)),
+        (using(replicas=3), ["/db", "/var/cache/nginx"], ("/db",)),
+        (using("data", replicas=3), ["/db"], ("/db",)),
+        ({"volumes": ["/tmp"], "deploy": {"replicas": 3}}, [], ("/tmp",)),
+        (using(replicas=3), ["/tmp", "/var/run/app", "/root/.cache", "/app/tmp/pids"], None),
+        (using(replicas=3), ["/templates", "/app/run"], ("/app/run", "/templates")),
         ({"volumes": ["data:/db/"]}, ["/db"], None),
         ({"volumes": ["nfs:/db"]}, ["/db"], None),
         ({"tmpfs": ["/db"]}, ["/db"], None),
@@ -54,8 +59,6 @@ def test_a_folder_is_kept_unless_something_is_mounted_there_or_it_is_scratch(ser
 @pytest.mark.parametrize(
     ("service", "level", "reason"),
     [
-        (using(replicas=2), 4, "several replicas"),
-        (using(mode="global"), 4, "global"),
         (using(labels={"swarm.volumes": "local"}), 4, "not managed"),
         (using("node"), 4, "not managed"),
         ({}, 3, "older release"),
@@ -70,6 +73,14 @@ def test_a_folder_that_cannot_be_kept_gets_a_warning(service, level, reason):
 def test_a_kept_folder_stays_with_more_replicas_and_while_the_image_is_unknown(service, declared):
     folders, warning = chosen(service, declared, KEEPS_DB)
     assert not warning and [(it["folder"], it["new"]) for it in folders.describe()] == [("/db", False)]
+
+
+def test_a_global_service_keeps_its_folder_on_each_host_unless_that_would_drop_present_data():
+    for current in (None, KEEPS_DB):
+        folders, warning = chosen(using(mode="global"), current=current)
+        assert (folders.names, warning) == (["s_a.node.db"], "")
+    folders, warning = chosen(using(mode="global"), current={"Name": "s_a"})
+    assert folders is None and "global" in warning
 
 
 def test_the_mount_keeps_its_options_and_the_old_task_stops_first():

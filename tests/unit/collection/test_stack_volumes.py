@@ -1,6 +1,7 @@
 """Which services of a Compose project get managed volumes, a fixed host, and the labels of routes and backups."""
 
 import re
+from dataclasses import replace
 
 import pytest
 
@@ -45,10 +46,13 @@ def decided(owners, **services):
         ({"a": using("data")}, {"a": "managed"}, ""),
         ({"a": using("data", **SSD)}, {"a": "managed"}, ""),
         ({"a": using("slot", replicas=3)}, {"a": "managed"}, ""),
-        ({"a": using("slot", "data", replicas=3)}, {}, "a"),
-        ({"a": using("data", replicas=3)}, {}, "a"),
+        ({"a": using("slot", "data", replicas=3)}, {"a": "shared"}, ""),
+        ({"a": using("data", replicas=3)}, {"a": "shared"}, ""),
         ({"a": using("data", mode="global")}, {}, ""),
-        ({"a": using("data", mode="replicated-job")}, {}, "a"),
+        ({"a": using("data", mode="replicated-job")}, {"a": "managed"}, ""),
+        ({"a": using("data", replicas=3, **SSD)}, {"a": "shared"}, ""),
+        ({"a": using("data"), "b": using("data", replicas=2, **SSD)}, {"a": "managed", "b": "shared"}, ""),
+        ({"a": {"volumes": ["outside:/certs:ro"], "deploy": {"replicas": 3, **SSD}}}, {}, ""),
         ({"a": using("node")}, {}, "a"),
         ({"a": using("nfs")}, {}, ""),
         ({"a": using("disk")}, {}, "a"),
@@ -72,17 +76,60 @@ def test_the_default(services, labels, pinned):
     assert (decision.labels, sorted(decision.pinned), decision.warnings) == (labels, list(pinned), [])
 
 
+def on_host(name):
+    return {"placement": {"constraints": [f"node.hostname=={name}"]}}
+
+
+ONE_PER_HOST = {"placement": {"constraints": ["node.role==worker"], "max_replicas_per_node": 1}}
+
+
 @pytest.mark.parametrize(
-    ("other", "reason"),
+    ("services", "pinned", "asked", "reason"),
     [
-        (using("data", mode="global"), "b may use another volume on each host"),
-        (using("data", replicas=2, **SSD), "b may use another volume on each host"),
-        (using("data", **SSD), "placement constraints"),
+        ({"a": using("data"), "b": using("data", mode="global")}, "a", "", "b may use another volume on each host"),
+        ({"a": using("data", **SSD), "b": using("data", mode="global")}, "", "a", "b may use another volume"),
+        ({"a": using("data", **on_host("one")), "b": using("data", **on_host("two"))}, "", "", "different hosts"),
+        ({"a": using("data", replicas=2, **ONE_PER_HOST)}, "", "a", "do not fit on one host"),
     ],
 )
-def test_a_group_that_may_not_fit_on_one_host_is_left_as_it_is(other, reason):
-    decision = decided({}, a=using("data"), b=other)
-    assert (decision.labels, decision.pinned) == ({}, {"a": ""}) and reason in decision.warnings[0].fact
+def test_a_writer_whose_volume_cannot_be_managed_has_a_fixed_host_or_is_refused(services, pinned, asked, reason):
+    decision = decided({}, **services)
+    assert (decision.labels, sorted(decision.pinned)) == ({}, list(pinned)) and reason in decision.warnings[0].fact
+    assert [finding.subject for finding in decision.warnings if finding.stops] == list(asked)
+
+
+def deployed(service, constraints=(), nodes=("one",), name="a"):
+    """A service that runs with the volume `data`."""
+    found = translated({name: service})
+    task = {"Placement": {"Constraints": list(constraints)}, "ContainerSpec": {"Mounts": [{"Source": "s_data"}]}}
+    spec = {"Name": f"s_{name}", "Labels": {}, "TaskTemplate": task}
+    user = User.from_service(name, f"s_{name}", found["services"][name], found["steps"][name], spec)
+    return replace(user, nodes=frozenset(nodes))
+
+
+@pytest.mark.parametrize(("nodes", "labels", "stops"), [(["one"], {"a": "shared"}, []), (["one", "two"], {}, [True])])
+def test_replicas_that_already_have_a_volume_on_each_host_need_a_choice(nodes, labels, stops):
+    decision = decide_storage([deployed(using("data", replicas=2, **SSD), nodes=nodes)], {})
+    assert (decision.labels, [finding.stops for finding in decision.warnings]) == (labels, stops)
+
+
+def test_replicas_on_a_fixed_host_become_managed_and_their_job_does_not_run_again():
+    fixed = ["node.hostname==one"]
+    users = [
+        deployed(using("data", replicas=2), fixed),
+        deployed(using("data", mode="replicated-job"), fixed, name="b"),
+    ]
+    for owners in ({}, {"s_data": "one"}):
+        decision = decide_storage(users, owners)
+        assert (decision.labels, list(decision.pinned)) == ({"a": "shared"}, ["b"])
+
+
+def test_a_new_volume_begins_on_a_host_that_suits_all_its_services():
+    [rule] = SSD["placement"]["constraints"]
+    assert decided({}, a=using("data"), b=using("data", **SSD)).constraints == {"a": [rule]}
+    other = deployed(using("data", **SSD), [rule], name="b")
+    for present, taken in (([rule], {"a": [rule]}), ([], {})):
+        assert decide_storage([deployed(using("data"), present), other], {"s_data": "one"}).constraints == taken
 
 
 def test_a_service_that_is_scaled_later_follows_its_managed_volume():

@@ -165,7 +165,7 @@ class Services:
     def plan_declared(self, name: str, params: Json, current: Json | None, exact: bool | None) -> Plan:
         """Plan a declared service. `exact` resets omitted options. If it is None, a warning names them."""
         params = self.resolved(name, params)
-        whole = self.with_default_label({**params, "labels": params["labels"] or {}}, current)
+        whole = self.with_default_label({**params, "labels": params["labels"] or {}}, current, exact)
         whole["labels"] = keep_waiting(read(current, "Labels") or {}, whole["labels"])
         if whole["labels"].get(CRON) == ON_DEMAND and (exact or params["labels"] is not None):
             subject = f"keeping job {name} from running without a schedule"
@@ -187,13 +187,16 @@ class Services:
         _service, verdict = self.observe(service["Spec"]["Name"])
         return verdict.kind == rollout.FAILED
 
-    def with_default_label(self, params, current):
+    def with_default_label(self, params, current, exact):
         """Add the label for managed volumes if the cluster's default would keep it, so that it is no difference."""
-        label, given = (read(current, "Labels") or {}).get(volumes.LABEL), params["labels"]
-        if label != volumes.MANAGED or given is None or volumes.LABEL in given:
+        present, given = read(current, "Labels") or {}, params["labels"]
+        if present.get(volumes.LABEL) != volumes.MANAGED or given is None or volumes.LABEL in given:
             return params
-        default = (read(self.client.get("/swarm"), "Spec.Labels") or {}).get(volumes.LABEL)
-        return {**params, "labels": {**given, volumes.LABEL: label}} if default == volumes.MANAGED else params
+        cluster = read(self.client.get("/swarm"), "Spec.Labels") or {}
+        keeps_mounts = params["mounts"] is None and not exact and cluster.get(volumes.LABEL) != volumes.LOCAL
+        if keeps_mounts or volumes.keeps_default_label(present, cluster, params["mounts"] or ()):
+            return {**params, "labels": {**given, volumes.LABEL: volumes.MANAGED}}
+        return params
 
     def client_for(self, image):
         """Return a client that sends the credentials for the image's registry, unless the image needs none and the

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Mapping
+
 from ..api.answers import Json
 from ..api.client import Client
 from ..api.errors import ApiError, ClientError, Kind
@@ -35,6 +37,20 @@ def read_feature_level(client: Client) -> int:
             raise
         return 0
     return found["Cluster"]
+
+
+def keeps_default_label(present: Mapping[str, str], cluster: Mapping[str, str], mounts: Iterable[Json]) -> bool:
+    """Return whether the cluster's default would keep a service's label MANAGED, which is then no difference.
+
+    `present` and `cluster` are the labels of the service and of the cluster. `mounts` are the service's new options."""
+    has_volume = any(map(_is_local_volume, mounts))
+    return has_volume and present.get(LABEL) == MANAGED and cluster.get(LABEL) != LOCAL
+
+
+def _is_local_volume(mount: Json) -> bool:
+    driver = mount.get("driver_config") or {}
+    is_plain = driver.get("name") in (None, "", "local") and not driver.get("options")
+    return mount.get("type") == "volume" and bool(mount.get("source")) and is_plain
 
 
 def require_release(client: Client, level: int, subject: str, alternative: str = "") -> None:

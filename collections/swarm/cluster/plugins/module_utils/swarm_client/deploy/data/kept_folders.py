@@ -2,6 +2,7 @@
 
 Compose hands such a volume to the next container, but a task would start with an empty one. A *kept folder* is a mount
 of the volume SERVICE.SLOT.PATH with the label FOLDER. The agents fill it from the anonymous volume of a running task.
+A global service has the plain volume SERVICE.node.PATH on each host instead, which takes over nothing.
 """
 
 from __future__ import annotations
@@ -10,12 +11,12 @@ import hashlib
 import re
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
+from typing import NamedTuple
 
 from ...api.answers import Json
 from ...api.parts import container_of, volume_options_of
 from ...api.schema import ServiceSpec, VolumeInfo
 from ...resources.stack import NAMESPACE
-from ...resources.volumes import LABEL, MANAGED
 from ...rules import levels
 from ...rules.findings import Finding
 from ...rules.folders import SCRATCH, clean_path, list_scratch
@@ -25,6 +26,7 @@ FOLDER = "swarm.volumes.folder"
 _SLOT = "{{.Task.Slot}}"
 _PLAIN_PATH = re.compile(r"(/[a-zA-Z0-9_-]+)+")
 _LONGEST_PATH = 120
+_TEMPORARY = re.compile(r"^(/var)?/run(/|$)|/\.?(cache|temp|tmp)(/|$)")
 
 
 def name_kept_volume(service: str, folder: str, slot: str = _SLOT) -> str:
@@ -33,6 +35,20 @@ def name_kept_volume(service: str, folder: str, slot: str = _SLOT) -> str:
     if len(folder) > _LONGEST_PATH or not _PLAIN_PATH.fullmatch(folder):
         words += ".." + hashlib.sha256(folder.encode(errors="replace")).hexdigest()[:8]
     return f"{service}.{slot}.{words}"
+
+
+class KeptVolume(NamedTuple):
+    """The parts of the name of a kept folder's volume."""
+
+    service: str
+    slot: str
+    words: str
+
+
+def parse_kept_volume(stack: str, name: str) -> KeptVolume | None:
+    """Return the parts of a volume's name; None unless it is a kept folder of the stack."""
+    found = re.fullmatch(rf"({re.escape(stack)}_[^.]+)\.([0-9]+)\.(.+)", name)
+    return KeptVolume(*found.groups()) if found else None
 
 
 def _is_anonymous(mount: Json) -> bool:
@@ -48,6 +64,7 @@ class Folders:
     paths: tuple[str, ...]
     kept: frozenset[str]
     replicas: int
+    is_deployed: bool
 
     @classmethod
     def from_service(
@@ -59,25 +76,33 @@ class Folders:
         listed = [mount["target"] for mount in params["mounts"] if _is_anonymous(mount)]
         scratch = list_scratch(params["labels"])
         others = [*(mount["target"] for mount in params["mounts"] if not _is_anonymous(mount)), *scratch]
-        paths = {*map(clean_path, listed), *map(clean_path, kept if declared is None else declared)}
+        replicas = params.get("replicas") or 1
+        of_image = set(map(clean_path, kept if declared is None else declared))
+        if replicas > 1 or params["mode"] == "global":  # a cache is no reason to tie each replica to its host
+            of_image = {path for path in of_image if path in kept or not _TEMPORARY.search(path)}
+        paths = of_image.union(map(clean_path, listed))
         paths = paths.difference(map(clean_path, others)) if may_have_data(params) else set()
-        return cls(service, params, tuple(sorted(paths)), kept, params.get("replicas") or 1)
+        return cls(service, params, tuple(sorted(paths)), kept, replicas, current is not None)
+
+    @property
+    def is_per_node(self) -> bool:
+        """Return whether each host has the volumes of its own task, so that they need no management."""
+        return bool(self.params["mode"] == "global")
 
     @property
     def names(self) -> list[str]:
         """Return the volumes that it would get."""
-        return [name_kept_volume(self.service, path) for path in self.paths]
+        slot = "node" if self.is_per_node else _SLOT
+        return [name_kept_volume(self.service, path, slot) for path in self.paths]
 
-    def find_obstacle(self, level: int, is_managed: bool) -> str:
-        """Return why the folders get no volumes, or "". `is_managed`: whether the named volumes are managed."""
-        if self.params["mode"] != "replicated":
+    def find_obstacle(self, level: int) -> str:
+        """Return why the folders get no volumes, or ""."""
+        if self.is_per_node and self.is_deployed and not self.kept:  # the new mounts would drop its present data
             return "it is global; mount a named volume there"
         if any("{{" in path for path in self.paths):
             return "the path is a template; mount a named volume there"
         if level < levels.KEPT_FOLDERS:
             return "some hosts run an older release; upgrade them first"
-        if self.replicas > 1 and not self.kept and not is_managed:
-            return f"it has several replicas; to give each a volume, label it {LABEL}={MANAGED}"
         return ""
 
     def format_warning(self, obstacle: str) -> str:
@@ -99,15 +124,14 @@ class Folders:
 
     def describe(self) -> list[Json]:
         """Describe the folders for the module's result and the plan."""
-        slot = "1" if self.replicas == 1 else _SLOT
         return [
             {
                 "service": self.service,
                 "folder": path,
-                "volume": name_kept_volume(self.service, path, slot),
+                "volume": name.replace(_SLOT, "1") if self.replicas == 1 else name,
                 "new": path not in self.kept,
             }
-            for path in self.paths
+            for path, name in zip(self.paths, self.names, strict=True)
         ]
 
 
@@ -124,11 +148,13 @@ def warn_of_unused_volumes(
     `staying`: services that this run leaves alone."""
     templates = {name for it in keeping for name in it.names}
     for volume in (it for it in volumes if it["Name"] not in mounted):
-        found = re.fullmatch(rf"({re.escape(stack)}_[^.]+)\.([0-9]+)\.(.+)", volume["Name"])
-        if found is None or found[1] in staying or set(volume["Services"]) - {found[1]}:
+        found = parse_kept_volume(stack, volume["Name"])
+        if found is None or found.service in staying or set(volume["Services"]) - {found.service}:
             continue
-        if not volume["Services"] or f"{found[1]}.{_SLOT}.{found[3]}" not in templates:
-            yield describe_unused_volume(volume["Name"], f"a folder of service {found[1]}, but no task will use it")
+        if not volume["Services"] or f"{found.service}.{_SLOT}.{found.words}" not in templates:
+            yield describe_unused_volume(
+                volume["Name"], f"a folder of service {found.service}, but no task will use it"
+            )
 
 
 def describe_unused_volume(name: str, origin: str) -> Finding:

@@ -119,8 +119,9 @@ def loses_schedule(short: str, desired: Desired, state: State) -> bool:
 
 def _resolve_params(short: str, given: Json, names: Names, desired: Desired, state: State) -> Json:
     params = _resolve_ids(full_params(state.to_full_name(short), given, names), state)
-    if labels_of(state.find_spec(short) or {}).get(volumes.LABEL) == volumes.MANAGED == state.labels.get(volumes.LABEL):
-        params["labels"].setdefault(volumes.LABEL, volumes.MANAGED)  # the cluster's default would keep it
+    present = labels_of(state.find_spec(short) or {})
+    if desired.stack_file and volumes.keeps_default_label(present, state.labels, params["mounts"]):
+        params["labels"].setdefault(volumes.LABEL, volumes.MANAGED)
     if loses_schedule(short, desired, state):
         params["labels"][CRON] = ON_DEMAND
     return params

@@ -164,12 +164,34 @@ def test_writes_to_content_are_a_problem_stop_commands_and_are_taken_over(lab, m
 
 def test_a_volume_takes_over_the_replica_that_has_written(manager, project):
     web = {**IDLE, "volumes": ["./www:/www"], "scale": 3}
-    site = project("replicas", **web)
+    site = project("replicas", **web, labels={"swarm.volumes.content": "/www"})
     site.write("www/page", "1")
     site.swarm("deploy")
     for slot in (2, 3):
         manager.docker("exec", f"replicas_web.{slot}", "sh", "-c", f"echo {slot} > /www/of{slot}")
-    site.declare(**web, labels={"swarm.volumes.merged": "/www"})
+    site.declare(**web)
     [lost] = re.findall(r"such as /www/of(.) of task", site.deploy())
     manager.docker(f"exec replicas_web.{lost} rm /www/of{lost}")
-    assert site.deploy() == "" and site.inside("web", "cat /www/*") == [f"{5 - int(lost)}\n1"] * 3
+    assert "--allow new-volume:replicas.www" in site.deploy()
+    site.swarm("deploy --allow new-volume:replicas.www")
+    assert site.inside("web", "cat /www/*") == [f"{5 - int(lost)}\n1"] * 3
+    manager.docker("exec", "replicas_web.1", "sh", "-c", "echo upload > /www/new")
+    assert site.deploy() == "" and site.inside("web", "cat /www/new") == ["upload"] * 3
+
+
+def test_a_site_serves_no_secret_and_an_application_reads_the_stored_variables(project):
+    web = {**IDLE, "command": "httpd -f -p 8000 -h /www", "volumes": [".:/www:ro"]}
+    site = project("served", **web)
+    for name, text in {"index.html": "hello", ".env": "PASSWORD=hunter2", "theme/.git/HEAD": "ref"}.items():
+        site.write(name, text)
+    (site.folder / ".env").chmod(0o600)
+    site.swarm("deploy")
+    fetch = "for path in index.html .env theme/.git/HEAD; do wget -qO- 127.0.0.1:8000/$path 2>/dev/null || true; done"
+    assert site.inside("web", fetch) == ["hello"]
+
+    site.swarm("env import .env")
+    (site.folder / ".env").unlink()
+    site.write("manage.py", "")
+    site.declare(**{**web, "volumes": [".:/www:ro", ".:/app:ro"]}, labels={"swarm.volumes.content": "/app"})
+    site.swarm("deploy")
+    assert site.inside("web", fetch) == ["hello"] and site.inside("web", "tail -1 /app/.env") == ["PASSWORD=hunter2"]

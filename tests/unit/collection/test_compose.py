@@ -587,12 +587,14 @@ def test_a_build_follows_its_base(folder, recipe, more):
     assert first.isdisjoint(digests())
 
 
-@pytest.mark.parametrize(("ignored", "is_warned"), [("", True), ("keys", False), ("**/*.pem", False)])
-def test_the_file_of_a_secret_in_a_build_context_gets_a_warning(folder, ignored, is_warned):
-    for name, text in {"app/Dockerfile": "FROM alpine", "app/keys/a.pem": "x", "app/.dockerignore": ignored}.items():
+@pytest.mark.parametrize(("ignored", "is_asked"), [("", True), ("keys", False), ("**/*.pem", False)])
+def test_the_file_of_a_secret_in_an_image_needs_consent(folder, ignored, is_asked):
+    folder.write("app/Dockerfile", "FROM alpine\nCOPY . .")
+    for name, text in {"app/keys/a.pem": "x", "app/.dockerignore": ignored}.items():
         folder.write(name, text)
-    folder.compose("services: {web: {build: app}}\nsecrets: {a: {file: app/keys/a.pem}, b: {file: password}}")
-    assert ["keys/a.pem; list" in it for it in folder.warnings] == [True] * is_warned
+    found = folder.compose("services: {web: {build: app}}\nsecrets: {a: {file: app/keys/a.pem}, b: {file: password}}")
+    files = found["steps"]["web"].get("secret_files", [])
+    assert [it["subject"] for it in files] == ["app/keys/a.pem"] * is_asked
 
 
 @pytest.mark.parametrize("subfolder", ["", "app"])

@@ -136,9 +136,29 @@ def test_another_umask_is_no_change(project, labels):
     assert len(digests) == 1
 
 
-def test_the_labels_and_the_replicas_choose_other_kinds(project):
+def test_replicas_share_a_writable_folder_also_if_they_have_had_copies(project):
+    fill(project, "x/a")
+    assert mounted(project, "./x:/m ./empty:/e", replicas=2) == ["shop.x:/m shop.empty:/e"]
+    assert mounted(project, "./x:/m", replicas=2, deployed={"x": "content"}) == ["shop.x:/m"]
+    assert mounted(project, "./x:/m", replicas=2, labels={"swarm.volumes.scratch": "/m/cache"}) == ["shop.x:/m"]
+
+
+@pytest.mark.parametrize(
+    "keys",
+    [
+        {"deploy": {"mode": "global"}},
+        {"deploy": {"replicas": 2, "placement": {"max_replicas_per_node": 1}}},
+        {"scale": 2, "ports": [{"target": 80, "published": 80, "mode": "host"}]},
+        {"scale": 2, "labels": {"swarm.volumes.scratch": "all"}},
+    ],
+)
+def test_tasks_that_are_spread_or_write_only_scratch_get_copies(project, keys):
+    fill(project, "x/a")
+    assert mounted(project, "", services={"web": {"image": "i", "volumes": ["./x:/m"], **keys}}) == ["content:/m"]
+
+
+def test_the_labels_choose_other_kinds(project):
     fill(project, "x/a x/db/b")
-    assert mounted(project, "./x:/m ./empty:/e", replicas=2) == ["content:/m shop.empty:/e"]
     assert mounted(project, "./x:/m", replicas=2, labels={"swarm.volumes.merged": "/m"}) == ["shop.x:/m"]
     assert mounted(project, "./x:/m", labels={"swarm.volumes.content": "./x"}) == ["content:/m"]
     assert sent(project, "./x:/m", labels={"swarm.volumes.data": "/m/"}) == ("", "")
@@ -206,7 +226,11 @@ def test_what_cannot_work_is_refused(project, monkeypatch, mount, more, words):
 def test_content_has_modes_links_and_empty_folders_but_no_data_and_no_secrets(project):
     def build():
         [found] = translated(
-            project, ".:/app", "./data:/d", replicas=2, secrets={"key": {"file": "password"}}
+            project,
+            ".:/app",
+            "./data:/d",
+            labels={"swarm.volumes.content": "/app"},
+            secrets={"key": {"file": "password"}},
         ).builds.values()
         return found
 

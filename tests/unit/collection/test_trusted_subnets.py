@@ -97,7 +97,7 @@ def test_a_service_on_the_hosts_network_gets_no_other_address(tmp_path):
     assert check(tmp_path, {"environment": {"TRUSTED": "172.16.0.0/12"}, "network_mode": "host"}) == []
 
 
-@pytest.mark.parametrize("more", [{}, {"scale": 2}], ids=["merged", "content"])
+@pytest.mark.parametrize("more", [{}, {"deploy": {"mode": "global"}}], ids=["merged", "content"])
 def test_the_settings_in_a_folder_are_read_but_not_its_logs(tmp_path, more):
     (tmp_path / "etc").mkdir()
     for name, text in {"main.cf": "172.16.0.0/12", "mail.log": "172.18.0.3", "big": "172.18.0.3 " * 9999}.items():

@@ -7,18 +7,24 @@ import hashlib
 import json
 import os
 import re
+from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 
+from ..deploy.desired import SecretFile
 from ..deploy.image.build_script import CONTEXT, FILES, OWN_DOCKERFILE
+from ..rules.folders import is_inside
 from .build_context import Context, Rule, find_mask, is_excluded, parse_ignore_rules
 from .buildkit_needs import find_buildkit_need
 from .content import Content
 from .dockerfile import find_base_image, list_base_images, shorten_image_name
+from .image_secrets import trace_files
 from .nodes import Node
 from .objects import Objects
 from .placeholders import describe_placeholders
 from .project import Project, add_default_context
-from .request import CLUSTER, SHELL, read_local_file
+from .request import read_local_file
+from .secret_files import holds_secrets, is_env_file, is_of_library, list_declared_files
+from .served_files import DOCUMENT_ROOTS, PAGES
 from .shapes import is_url
 from .yaml_text import decode_text
 
@@ -43,6 +49,7 @@ class Build:
     buildkit_need: str = ""
     classic_workarounds: tuple[str, ...] = ()
     base: str = ""  # the image below its last stage
+    secret_files: tuple[SecretFile, ...] = ()  # that its image gets
 
 
 def translate_build(service: Node, objects: Objects, digests: dict[str, str]) -> Build:
@@ -59,7 +66,6 @@ def translate_build(service: Node, objects: Objects, digests: dict[str, str]) ->
         context = _read_contexts(build, find_mask(start))
         for part in context.parts:
             unfetched.update(describe_placeholders(part.folder, part.paths, start))
-            _warn_about_secrets(service["build"], part, objects)
         workarounds = tuple(context.list_classic_workarounds())
         if context.parts:
             key = repr(context)
@@ -88,23 +94,43 @@ def translate_build(service: Node, objects: Objects, digests: dict[str, str]) ->
         placeholders=tuple(unfetched.items()),
         buildkit_need=need,
         classic_workarounds=workarounds,
+        secret_files=tuple(_find_copied_secrets(build, context, text, arguments, objects.project)),
     )
 
 
-def _warn_about_secrets(build: Node, context: Context, objects: Objects) -> None:
-    relative = {os.path.relpath(file, context.folder) for file in _list_secret_files(objects.project)}
-    if sent := ", ".join(sorted(relative.intersection(context.paths))):
-        objects.findings.warn(build, f"the build can copy secrets into the image: {sent}; list them in .dockerignore")
+def _find_copied_secrets(
+    build: Node, context: Context, dockerfile: str, arguments: list[str], project: Project
+) -> Iterator[SecretFile]:
+    """Yield the secret files that the image gets. A repository counts only where a web server hands it out."""
+    parts = {name.lower(): node.value for name, node in build["additional_contexts"].items()} | {"": context.folder}
+    by_folder = {part.folder: _list_secret_files(part, project) for part in context.parts}
+    contexts = {name: by_folder.get(folder, {}) for name, folder in parts.items()}
+    copied = trace_files(dockerfile, arguments, contexts) if any(contexts.values()) else {}
+    for target, path in copied.items():
+        file = os.path.relpath(path, project.request.folder)
+        if os.path.basename(path) != ".git":
+            fact = f"the build copies {file} with its secrets into the image, which other hosts store"
+            remedy = "List it in .dockerignore, and pass its values with env_file, secrets or a mount."
+            yield SecretFile(subject=file, fact=fact, remedy=remedy, is_withheld=False)
+        elif _is_served(target, path):
+            fact = f"the build copies the repository {file} into a web server's folder"
+            yield SecretFile(subject=file, fact=fact, remedy="List it in .dockerignore.", is_withheld=False)
 
 
-def _list_secret_files(project: Project) -> list[str]:
-    """Return the files of the project's secrets, and the env files that give a secret's variable a value."""
-    secrets = [entry for _key, entry in project.document["secrets"].items()]
-    files = [entry.get("file") for entry in secrets if entry["file"]]
-    for source, variables in project.request.layers.items():
-        if source not in (SHELL, CLUSTER) and any(variables.get(entry.get("environment")) for entry in secrets):
-            files += [os.path.join(project.request.folder, name) for name in source.split(", ")]
-    return files
+def _is_served(target: str, repository: str) -> bool:
+    has_page = any(os.path.isfile(os.path.join(os.path.dirname(repository), name)) for name in PAGES)
+    return has_page and any(is_inside(target, root) for root in DOCUMENT_ROOTS)
+
+
+def _list_secret_files(context: Context, project: Project) -> dict[str, str]:
+    """Return the secret files and the repositories of a context, by their absolute paths in it."""
+    declared, found, start = list_declared_files(project), {}, os.path.join(context.folder, "")
+    for name in context.paths:
+        path = start + name
+        is_env = is_env_file(path, project) and not is_of_library(name) and not os.path.islink(path)
+        if path in declared or name.rpartition("/")[2] == ".git" or (is_env and holds_secrets(path)):
+            found[f"/{name}"] = path
+    return found
 
 
 def include_base_digests(builds: dict[str, Build], services: Node) -> dict[str, Build]:

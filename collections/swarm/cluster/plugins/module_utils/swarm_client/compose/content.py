@@ -8,8 +8,8 @@ import os
 import posixpath
 import re
 import stat
-from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
 from functools import cached_property
 from pathlib import PurePosixPath
 from typing import IO
@@ -23,6 +23,7 @@ ROOT = "content"  # where agents expect the files
 MANY_FILES, MANY_BYTES = 200, 2**20
 """Beyond either, only the changes of a folder are sent."""
 MOUNT_POINT = "755:d"  # its entry in a listing
+BLANK = f"644:f{hashlib.sha256().hexdigest()[:32]}"  # that of an empty file
 
 
 class TooLarge(ValueError):
@@ -59,6 +60,7 @@ class Content:
     statuses: Mapping[str, os.stat_result]  # by path; the first is "."
     mount_points: Sequence[str] = ()
     mask: int = 0  # from build_context.find_mask
+    blanks: Sequence[str] = ()  # empty files, for the mounts of configs
 
     @classmethod
     def from_source(cls, source: str, mount_points: Sequence[str], left_out: Sequence[str], mask: int) -> Content:
@@ -68,6 +70,11 @@ class Content:
         folder, file = (source, "") if os.path.isdir(source) else os.path.split(source)
         statuses = _read_statuses(folder, [file] if file else walk_folder(folder, rules))
         return cls(folder, statuses, sorted(mount_points), mask)
+
+    def leave_out(self, paths: Collection[str], blanks: Collection[str]) -> Content:
+        """Return the content without these files, and with empty files in the place of `blanks`."""
+        statuses = {path: status for path, status in self.statuses.items() if path not in paths and path not in blanks}
+        return replace(self, statuses=statuses, blanks=sorted(blanks))
 
     @cached_property
     def paths(self) -> list[str]:
@@ -83,7 +90,9 @@ class Content:
     def listing(self) -> dict[str, str]:
         """Return the files in the form of the agent's model/volume/merged_folders.py."""
         entries = {path: self.format_entry(mode, content) for path, mode, content in self._files[1:]}
-        entries |= dict.fromkeys(sorted(_add_parents(self.mount_points) - self.statuses.keys()), MOUNT_POINT)
+        folders = _add_parents([*self.mount_points, *map(posixpath.dirname, self.blanks)])
+        entries |= dict.fromkeys(sorted(folders - self.statuses.keys()), MOUNT_POINT)
+        entries |= dict.fromkeys(self.blanks, BLANK)
         return {quote(os.fsencode(path)): entry for path, entry in entries.items()}
 
     @cached_property
@@ -109,7 +118,7 @@ class Content:
         """Hash the files and the folder's path.
 
         Folders never share an image: writes to one must not show in another."""
-        return hash_files(self._files, ascii((path, self.mount_points)).encode(), self.mask)[:16]
+        return hash_files(self._files, ascii((path, self.mount_points, *self.blanks)).encode(), self.mask)[:16]
 
     def pack(self, target: IO[bytes]) -> None:
         """Write a compressed tar archive for `docker import`."""
@@ -118,6 +127,8 @@ class Content:
                 archive.add_path(os.path.join(self.folder, path), posixpath.normpath(f"{ROOT}/{path}"))
             for path in self.mount_points:
                 archive.add_folder(f"{ROOT}/{path}")
+            for path in self.blanks:
+                archive.add_bytes(f"{ROOT}/{path}", b"")
 
 
 @dataclass(frozen=True)

@@ -9,21 +9,38 @@ from typing import Any
 
 from ..rules.file_owners import READER, narrow_by_folders
 from .project import Project
+from .secret_files import is_env_file, is_private_key, list_declared_files
 
 
 def describe_privacy(path: str, project: Project, mounted: str = "") -> dict[str, Any]:
     """Return the key `private` for the reference to a private file; nothing for one that everybody may read.
-    `mounted` is the folder through which the container sees the file.
+    `mounted` is the folder through which the container sees the file. deploy/plan/private_files.py applies the key.
 
-    deploy/plan/private_files.py applies it. Under a strict umask all files look private, so `is_deliberate` compares
-    the file with the project's folder and its compose files."""
+    The mode of a file with secrets always counts. This machine may lack a file that the stored variables stand in for,
+    which then keeps the mode that it was deployed with."""
+    if path in project.stand_ins and not os.path.isfile(path):
+        return {"keeps_owner": True}
+    if not (private := _read_privacy(path, project, mounted)):
+        return {}
+    has_secrets = path in list_declared_files(project) or is_env_file(path, project) or is_private_key(path)
+    return {"private": {**private, "is_deliberate": private["is_deliberate"] or has_secrets}}
+
+
+def is_made_private(path: str, project: Project, mounted: str) -> bool:
+    """Return whether a file is private by the user's choice, and not by a strict umask."""
+    return not os.path.isdir(path) and bool(_read_privacy(path, project, mounted).get("is_deliberate"))
+
+
+def _read_privacy(path: str, project: Project, mounted: str) -> dict[str, Any]:
+    """Under a strict umask all files look private, so `is_deliberate` compares the file with the project's folder and
+    its compose files."""
     try:
         around = [_read_owner(it) for it in Path(path).parents if mounted and it.is_relative_to(mounted)]
         file_uid, file_gid, mode = narrow_by_folders(_read_owner(Path(path)), around)
         folder = os.stat(project.request.folder)
-    except OSError:  # its content comes from the stored variables, or its reader reports the error
+    except OSError:  # its reader reports the error
         return {}
-    if mode & stat.S_IROTH or path in project.stand_ins:
+    if mode & stat.S_IROTH:
         return {}
     usual = folder.st_mode
     sources = (os.path.join(project.request.folder, it) for it in project.request.sources if isinstance(it, str))
@@ -34,7 +51,7 @@ def describe_privacy(path: str, project: Project, mounted: str = "") -> dict[str
     is_given_away = has_other_owner or is_for_a_group
     uid, gid = (str(file_uid), str(file_gid)) if is_given_away else (READER, READER)
     is_deliberate = is_given_away or bool(usual & ~mode & 0o644)
-    return {"private": {"uid": uid, "gid": gid, "mode": f"{mode:04o}", "is_deliberate": is_deliberate}}
+    return {"uid": uid, "gid": gid, "mode": f"{mode:04o}", "is_deliberate": is_deliberate}
 
 
 def _read_owner(path: Path) -> tuple[int, int, int]:

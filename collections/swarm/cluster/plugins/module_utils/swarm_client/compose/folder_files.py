@@ -110,6 +110,15 @@ class _Known:
         return bool(_run_git(self._folder, "check-ignore", "--no-index", "--", f"./{relative}"))
 
 
+def is_tracked(path: str) -> bool:
+    """Return whether git has a file. If git cannot say, it has not."""
+    folder, name = os.path.split(os.path.realpath(path))
+    try:
+        return bool(_find_repository_root(folder) and _run_git(folder, "ls-files", "--", f":(literal){name}"))
+    except GitFailed:
+        return False
+
+
 def find_sparse_omission(folder: str) -> str:
     """Return the absolute path of a tracked file that a sparse checkout leaves out; "" if there is none."""
     with contextlib.suppress(GitFailed):

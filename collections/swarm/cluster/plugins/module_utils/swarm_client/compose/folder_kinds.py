@@ -12,10 +12,13 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 
 from ..deploy.data.project_folders import CONTENT, DATA, KIND_LABELS, MERGED, SEND, format_folder, name_folder_volume
+from ..rules.folders import is_in_scratch
 from . import content
 from .folder_files import GitFailed, Selection, is_file_name, list_files, select_files
 from .nodes import Node
 from .project import Project
+from .request import DOT_ENV
+from .secret_files import reads_env_file
 
 Recall = Callable[[list[str]], Mapping[str, str]]
 """Asks the cluster for the kinds of the deployed folders, by path. It gets the paths that no service may write to."""
@@ -96,9 +99,23 @@ def _find_innermost(folders: Iterable[Folder]) -> Folder | None:
     return max(folders, key=lambda it: len(it.source), default=None)
 
 
-def _is_single(service: Node) -> bool:
-    counts = (service.get("scale", 1), service["deploy"].get("replicas", 1))
-    return max(counts) <= 1 and not service["deploy"].get("mode", "").startswith("global")
+def _count_replicas(service: Node) -> int:
+    return int(max(service.get("scale", 1), service["deploy"].get("replicas", 1)))
+
+
+def _is_spread(service: Node) -> bool:
+    """Return whether the file puts a service's tasks on several hosts."""
+    per_host = service["deploy"]["placement"].get("max_replicas_per_node") or _count_replicas(service)
+    if any(port.get("mode") == "host" and port.get("published", "0") != "0" for port in service["ports"]):
+        per_host = 1
+    return per_host < _count_replicas(service) or service["deploy"].get("mode", "").startswith("global")
+
+
+def _is_scratch(service: Node, item: Node) -> bool:
+    labels = {
+        name: node.value or "" for name, node in (*service["labels"].items(), *service["deploy"]["labels"].items())
+    }
+    return is_in_scratch(labels, item.get("target", ""))
 
 
 class Folders:
@@ -114,6 +131,8 @@ class Folders:
         for path, kind in recall(read_only).items() if self.all else ():
             source = os.path.normpath(os.path.join(project.request.folder, os.path.expanduser(path)))
             folder = self.all.setdefault(source, Folder(path, source))
+            if kind == CONTENT and not folder.label and self._has_replicas(folder) and self._can_share(folder):
+                continue  # the plan asks before the replicas begin to share it
             if folder.label in ("", kind) or CONTENT not in (folder.label, kind):
                 folder.path, folder.kind, folder.is_deployed = path, folder.label or kind, True
         for folder in sorted(self.all.values(), key=lambda it: it.source):  # each after those around it
@@ -178,9 +197,31 @@ class Folders:
         if not folder.writers:  # an empty one may be filled through a folder around it
             is_filled = not any(list_files(folder.source)) and any(it.writers for it in self._list_parents(folder))
             return MERGED if is_filled else CONTENT
+        return MERGED if self._can_share(folder) or not self._has_files(folder) else CONTENT
+
+    def _has_replicas(self, folder: Folder) -> bool:
+        return any(_count_replicas(self._project.document["services"][name]) > 1 for name in folder.writers)
+
+    def _can_share(self, folder: Folder) -> bool:
+        """Return whether a folder's writers fit on one host. Replicas whose writes are all temporary need not."""
         services = self._project.document["services"]
-        is_single = all(_is_single(services[name]) for name in folder.writers)
-        return MERGED if is_single or not self._has_files(folder) else CONTENT
+        writes = [(services[name], item) for name, item in folder.uses if not item["read_only"]]
+        is_temporary = self._has_replicas(folder) and all(_is_scratch(service, item) for service, item in writes)
+        return not is_temporary and not any(_is_spread(service) for service, _item in writes)
+
+    def gets_env_file(self, root: Folder) -> bool:
+        """Return whether the tasks get a merged folder's `.env` although git ignores it.
+
+        Replicas do if their program reads it. A volume that has begun without the file never gets it unasked, because
+        this machine's values may be for development."""
+        path = os.path.join(root.source, DOT_ENV)
+        is_deployed = path in self.all and self.all[path].is_deployed
+        is_new = not root.is_deployed and not root.label and self._has_replicas(root)
+        return os.path.isfile(path) and (is_deployed or is_new) and reads_env_file(root.source)
+
+    def is_named(self, path: str) -> bool:
+        """Return whether the label SEND names this very path."""
+        return path in self._sent
 
     def _has_files(self, folder: Folder) -> bool:
         """Return whether a folder has files to send. An error counts as files, and is reported when they are sent."""

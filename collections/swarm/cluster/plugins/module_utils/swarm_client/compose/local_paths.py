@@ -1,7 +1,8 @@
 """Translates the mounts of paths that exist only on the user's machine.
 
 A merged or data folder becomes a volume. A file or a small read-only folder is sent as configs, which every manager
-has. All other files are sent in an image.
+has. All other files are sent in an image. A secret file that one service must not get (served_files.py) stays out of
+the image, or is covered by an empty file if another service needs it.
 """
 
 from __future__ import annotations
@@ -9,11 +10,11 @@ from __future__ import annotations
 import os
 import posixpath
 import stat
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 from ..api.answers import Json
 from ..deploy.data.project_folders import CONTENT, DATA, MERGED, OWNER, PATH, format_folder
-from ..deploy.desired import Gap, ProjectFolder
+from ..deploy.desired import Gap, ProjectFolder, SecretFile
 from ..deploy.state import FILES, NO_FILES
 from ..resources.blobs import LARGEST
 from ..rules.markers import DESKTOP_FILES
@@ -26,6 +27,8 @@ from .nodes import Node
 from .objects import Objects
 from .order import to_cluster_name
 from .placeholders import describe_placeholders
+from .request import DOT_ENV
+from .served_files import ServedMount
 
 MOST_CONFIGS, MOST_CONFIG_BYTES = 100, 4 * 2**20
 """For one folder. Configs live in the raft log and in every manager's memory."""
@@ -44,6 +47,8 @@ class LocalPaths:
         self.gaps: list[Gap] = []
         self._files: set[str] = set()  # that are mounted by themselves
         self._selections: dict[str, Selection] = {}  # of the merged roots, by path
+        self._served: dict[tuple[str, str], ServedMount] = {}  # by service and target
+        self._absent: set[tuple[str, str]] = set()  # the withheld files that an image lacks, with its folder
 
     def translate(self, item: Node, service: Node) -> tuple[list[Json], list[Json]]:
         """Return the mounts and the configs that replace one bind mount. Raises ComposeError."""
@@ -100,6 +105,14 @@ class LocalPaths:
         copies = [it for it in self.folders.all.values() if it.uses and not it.has_volume]
         return {it.path: it.uses[0][1].locate_message("") for it in copies if it.path.startswith(("../", "~/"))}
 
+    def list_secret_files(self) -> dict[str, list[SecretFile]]:
+        """Return what the plan must say about the secret files in mounted folders, by service."""
+        found: dict[str, list[SecretFile]] = {}
+        for (name, _target), served in self._served.items():
+            if served.reports:
+                found.setdefault(name, []).extend(served.reports)
+        return found
+
     def _translate_file(self, item: Node, service: Node) -> tuple[list[Json], list[Json]]:
         source = resolve_mount_source(item, self._objects.project)
         self._files.add(source)
@@ -119,9 +132,7 @@ class LocalPaths:
             return [], []
         target = posixpath.normpath(item.get("target"))
         inner = {os.path.relpath(it.source, folder.source): it for it in self.folders.list_inner_roots(folder)}
-        taken = [it.get("target", "") for it in service["volumes"]]
-        taken += [it.value.partition(":")[0] for it in service["tmpfs"]]
-        below = [it for it in map(posixpath.normpath, taken) if it != target and is_inside(it, target)]
+        below = _list_inner_targets(service, target)
         # A bind mount shows the volumes inside it too, unless another mount covers them.
         roots = {f"{target}/{path}": root for path, root in sorted(inner.items())}
         uncovered = [path for path in roots if not any(is_inside(path, it) for it in below)]
@@ -129,19 +140,20 @@ class LocalPaths:
         if folder.kind != DATA and (absent := find_sparse_omission(folder.source)):
             text = f"the sparse checkout lacks {format_folder(os.path.relpath(absent, self._request.folder))}"
             self._add_gap(item, service, target, folder.path, text, is_odd=True)
-        stand_ins = [it for it in self._objects.project.stand_ins if is_inside(it, folder.source)]
         if folder.has_volume:
-            return [self._make_volume_mount(folder, target, item, service), *nested], []
+            mounts = [self._make_volume_mount(folder, target, item, service), *nested]
+            env_files = [os.path.join(folder.source, DOT_ENV)] if self._needs_ignored_env_file(folder) else []
+            return mounts, self._add_overlays(folder, item, service, env_files)
+        stand_ins = [it for it in self._objects.project.stand_ins if is_inside(it, folder.source)]
         if not inner and not any(list_files(folder.source)):
             self._note_emptiness(item, service, target, folder)
         is_image = os.path.isdir(folder.source) and (folder.writers or folder.label or folder.is_deployed)
         files = None if is_image else _list_config_files(folder.source, list(inner))
         if files is None:
-            for path in stand_ins:
-                self._warn_of_own_env_file(item, path, folder, below)
-            mount = self._make_image_mount(item, folder.path, list(inner))
+            mount = self._make_image_mount(item, folder.path, list(inner), folder, stand_ins)
             self._note_gaps(item, service, folder.source, *self.images[folder.path][1].paths[1:])
-            return [mount, *nested], []
+            env_files = [os.path.join(folder.source, path) for path in self.images[folder.path][1].blanks]
+            return [mount, *nested], self._add_overlays(folder, item, service, env_files)
         if os.path.isdir(folder.source):
             self._note_gaps(item, service, folder.source, *files, *_list_empty_folders(folder.source, list(inner)))
         # A bind mount hides what the image has in that folder. An empty tmpfs below the files does the same.
@@ -149,18 +161,51 @@ class LocalPaths:
         files = sorted({*files, *(os.path.relpath(it, folder.source) for it in stand_ins)}) if stand_ins else files
         targets = {os.path.join(folder.source, path): posixpath.join(item.get("target"), path) for path in files}
         visible = {path: at for path, at in targets.items() if not any(is_inside(at, it) for it in below)}
-        return [empty, *nested], [self._add_config(item, path, at) for path, at in visible.items()]
+        withheld = self._review_mount(folder, item, service, visible).withheld
+        return [empty, *nested], [self._add_config(item, it, at) for it, at in visible.items() if it not in withheld]
 
-    def _warn_of_own_env_file(self, item: Node, path: str, folder: Folder, covered: list[str]) -> None:
-        """Warn that a folder's image has this machine's version of an env file, unless another mount covers it."""
-        file = format_folder(os.path.relpath(path, self._request.folder))
-        target = posixpath.join(item.get("target"), os.path.relpath(path, folder.source))
-        if target not in covered:
-            fact = (
-                f"{target} is a copy of this machine's file, without the stored variables, because its folder is sent "
-                "as an image"
-            )
-            self._objects.findings.warn(item, f"{fact}; also mount {file}:{target}:ro")
+    def _review_mount(self, folder: Folder, item: Node, service: Node, paths: Iterable[str]) -> ServedMount:
+        """Judge the files that a mount shows, except those that the user has named. Only the first call counts."""
+        key = service.key.removeprefix("services."), item.get("target")
+        if key not in self._served:
+            served = self._served[key] = ServedMount(self._objects.project, service, item, folder.source)
+            covered = _list_covered_targets(service, item.get("target"))
+            served.review((path for path in paths if not self.folders.is_named(path)), covered)
+        return self._served[key]
+
+    def _drop_withheld_files(self, top: Folder, users: list[Folder], paths: Iterable[str]) -> set[str]:
+        """Return the relative paths that an image leaves out, because no mount of these folders may show them."""
+        files, services = [os.path.join(top.source, path) for path in paths], self._objects.project.document["services"]
+        wanted, withheld = set[str](), set[str]()
+        for folder in users:
+            start = os.path.join(folder.source, "")
+            shown = [path for path in files if path.startswith(start)]
+            for name, item in folder.uses:
+                served = self._review_mount(folder, item, services[name], shown)
+                withheld |= served.withheld
+                wanted |= set(shown) - served.withheld
+        self._absent.update((top.source, path) for path in withheld - wanted)
+        return {os.path.relpath(path, top.source) for path in withheld - wanted}
+
+    def _add_overlays(self, folder: Folder, item: Node, service: Node, env_files: list[str]) -> list[Json]:
+        """Return the configs on top of a volume or an image: these env files, and empty ones over withheld files."""
+        served, covered = (
+            self._review_mount(folder, item, service, ()),
+            _list_covered_targets(service, item.get("target")),
+        )
+        top = self.folders.find_root(folder) if folder.has_volume else folder
+        configs = []
+        for path in (it for it in sorted(served.withheld) if (top.source, it) not in self._absent):
+            blank = self._objects.add_file(item["source"], f"{path}.withheld", b"")
+            configs.append({**blank, "target": served.locate(path), "uid": "0", "gid": "0", "mode": "0400"})
+        for path in (it for it in env_files if it not in served.withheld):
+            if not any(is_inside(served.locate(path), it) for it in covered):
+                configs.append(self._add_config(item, path, served.locate(path)))
+        return configs
+
+    def _needs_ignored_env_file(self, folder: Folder) -> bool:
+        selection = self._selections.get(folder.path)
+        return selection is not None and DOT_ENV in selection.behind and self.folders.gets_env_file(folder)
 
     def _make_volume_mount(self, folder: Folder, target: str, item: Node, service: Node) -> Json:
         root = self.folders.find_root(folder)
@@ -187,6 +232,10 @@ class LocalPaths:
         """Select the files that are sent into a merged root folder, and return their digest."""
         if root.path not in self._selections:
             selection = self.folders.select_root_files(root, self._find_secret_files(root.source, item))
+            users = [it for it in self.folders.all.values() if it.has_volume and self.folders.find_root(it) is root]
+            env_files = [DOT_ENV] if DOT_ENV in selection.behind and self.folders.gets_env_file(root) else []
+            dropped = self._drop_withheld_files(root, users, [*selection.paths, *env_files])
+            selection.paths = [path for path in selection.paths if path not in dropped]
             if selection.paths:
                 inner = [os.path.relpath(it.source, root.source) for it in self.folders.list_inner_roots(root)]
                 files = MergedFiles.from_paths(root.source, selection.paths, inner, find_mask(self._request.folder))
@@ -212,11 +261,23 @@ class LocalPaths:
             self._objects.findings.warn(item, f"the files of secrets are left out: {', '.join(secrets)}")
         return secrets
 
-    def _make_image_mount(self, item: Node, path: str, mount_points: list[str]) -> Json:
+    def _make_image_mount(
+        self,
+        item: Node,
+        path: str,
+        mount_points: list[str],
+        folder: Folder | None = None,
+        stand_ins: Sequence[str] = (),
+    ) -> Json:
         source = resolve_mount_source(item, self._objects.project)
         if path not in self.images:
             secret_files = self._find_secret_files(source, item)
             content = Content.from_source(source, mount_points, secret_files, find_mask(self._request.folder))
+            if folder:
+                blanks = {os.path.relpath(it, source) for it in stand_ins} - set(secret_files)
+                blanks = {it for it in blanks if not any(is_inside(it, point) for point in mount_points)}
+                dropped = self._drop_withheld_files(folder, [folder], sorted({*content.paths[1:], *blanks}))
+                content = content.leave_out(dropped, blanks - dropped)
             self.images[path] = content.compute_digest(path), content
         mount = {"type": CONTENT, "source": self.images[path][0], "target": item.get("target"), "labels": {PATH: path}}
         return {**mount, "readonly": True} if item["read_only"] else mount
@@ -238,11 +299,24 @@ class LocalPaths:
         )
 
     def _add_config(self, item: Node, path: str, target: str) -> Json:
-        content = self._objects.project.read_sent_file(item.replace_value(path))
+        content = self._objects.read_sent_file(item.replace_value(path))
         config = self._objects.add_file(item["source"], path, content)
         mode = "0555" if path not in self._objects.project.stand_ins and os.stat(path).st_mode & 0o100 else "0444"
         privacy = describe_privacy(path, self._objects.project, resolve_mount_source(item, self._objects.project))
         return {**config, "target": target, "uid": "0", "gid": "0", "mode": mode, **privacy}
+
+
+def _list_inner_targets(service: Node, target: str) -> list[str]:
+    """Return the targets of a service's other mounts below a target."""
+    taken = [it.get("target", "") for it in service["volumes"]]
+    taken += [it.value.partition(":")[0] for it in service["tmpfs"]]
+    return [it for it in map(posixpath.normpath, taken) if it != target and is_inside(it, target)]
+
+
+def _list_covered_targets(service: Node, target: str) -> list[str]:
+    """Return the paths below a target where the user puts another mount, a secret or a config."""
+    files = [it.get("target", "") for it in (*service["secrets"], *service["configs"])]
+    return [*_list_inner_targets(service, posixpath.normpath(target)), *filter(posixpath.isabs, files)]
 
 
 def _list_config_files(root: str, skipped: list[str]) -> list[str] | None:
@@ -252,21 +326,30 @@ def _list_config_files(root: str, skipped: list[str]) -> list[str] | None:
         if not isinstance(error, FileNotFoundError):  # it may exist only for the data inside it
             raise error
 
+    def is_sent(path: str) -> bool:
+        return os.path.basename(path) != ".git" and os.path.relpath(path, root) not in skipped
+
     paths: list[str] = []
     size = 0
     for count, (folder, folders, names) in enumerate(os.walk(root, onerror=raise_read_error, followlinks=True)):
-        folders[:] = sorted(it for it in folders if os.path.relpath(os.path.join(folder, it), root) not in skipped)
-        for path in (os.path.join(folder, name) for name in sorted(names) if name not in DESKTOP_FILES):
+        folders[:] = sorted(it for it in folders if is_sent(os.path.join(folder, it)))
+        for path in filter(is_sent, (os.path.join(folder, it) for it in sorted(names) if it not in DESKTOP_FILES)):
             if not os.path.isfile(path) or os.path.getsize(path) > LARGEST["config"]:
                 return None
             paths.append(os.path.relpath(path, root))
             size += os.path.getsize(path)
         if max(len(paths), count) > MOST_CONFIGS or size > MOST_CONFIG_BYTES:
             return None
-    return paths
+    top = os.path.realpath(root)
+    real = {path: os.path.relpath(os.path.realpath(os.path.join(root, path)), top) for path in paths}
+    return [path for path in paths if ".git" not in real[path].split("/")]  # a link may lead into a repository
 
 
 def _list_empty_folders(root: str, skipped: Sequence[str]) -> list[str]:
     """Return the empty folders below `root`. Configs leave them out, but an empty folder may be a submodule."""
     empty = (folder for folder, folders, names in os.walk(root) if not folders and not names and folder != root)
-    return [path for path in (os.path.relpath(it, root) for it in empty) if path not in skipped]
+    return [
+        path
+        for path in (os.path.relpath(it, root) for it in empty)
+        if path not in skipped and ".git" not in path.split("/")
+    ]

@@ -31,6 +31,13 @@ class Objects:
         self.blobs: dict[str, dict[str, dict[str, Any]]] = {"secrets": {}, "configs": {}}
         self.contents: dict[str, str] = {}
         self.places: dict[str, str] = {}
+        self.sent_stand_ins: list[str] = []
+
+    def read_sent_file(self, path: Node) -> bytes:
+        """Return what tasks get for the file that a value names. Raises ComposeError."""
+        if path.value in self.project.stand_ins and path.value not in self.sent_stand_ins:
+            self.sent_stand_ins.append(path.value)
+        return self.project.read_sent_file(path)
 
     def make_labels(self, given: Node | None = None) -> dict[str, str]:
         """Return the given labels plus the stack's label."""
@@ -166,7 +173,7 @@ class Objects:
 
     def _read_content(self, kind: str, entry: Node) -> bytes:
         if entry["file"]:
-            return self.project.read_sent_file(entry["file"])
+            return self.read_sent_file(entry["file"])
         if entry["environment"]:
             value = self.project.request.variables.get(entry.get("environment"))
             if value is None:

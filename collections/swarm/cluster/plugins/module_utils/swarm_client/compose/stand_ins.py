@@ -30,6 +30,7 @@ class StandIn:
 
     content: bytes = field(repr=False)
     own: list[str]  # the variables that this machine's version gives
+    notes: list[str]  # for the plan, if a service gets the file
 
 
 def write_stand_ins(document: Node, request: Request, files: EnvFiles) -> dict[str, StandIn]:
@@ -74,12 +75,12 @@ def _write_stand_in(path: str, members: list[str], is_imported: bool, request: R
     files.handed.update(lines)
     only_here = [name for name in local if name not in lines and not name.startswith("COMPOSE_")]
     own, left_out = ([], only_here) if is_imported else (only_here, [])
-    files.notes.append(f"Tasks get the file {file} with the stored variables.")
+    notes = [f"Tasks get the file {file} with the stored variables."]
     if left_out:
-        files.notes.append(f"The tasks' {file} lacks {', '.join(left_out)}, which only this machine's {file} has.")
+        notes.append(f"The tasks' {file} lacks {', '.join(left_out)}, which only this machine's {file} has.")
     own_lines = [OWN_HEADER, *(local[name] for name in own)] if own else []
     text = "\n".join([STAND_IN_HEADER, *lines.values(), *own_lines, ""])
-    return StandIn(text.encode(errors="surrogateescape"), own)
+    return StandIn(text.encode(errors="surrogateescape"), own, notes)
 
 
 def _split_entries(data: bytes, file: str) -> Mapping[str, str]:

@@ -87,7 +87,9 @@ def _translate_unmasked_project(project: Project, recall: Recall) -> Translation
     findings.stop_if_refused()
     desired: dict[str, Any] = {"services": found, "networks": dict(sorted(objects.networks.items())), **objects.blobs}
     steps = _make_steps(project, found, after, built)
-    desired.update(steps=steps, places=objects.places, variables=_collect_variable_facts(project))
+    for name, reports in local.list_secret_files().items():
+        steps[to_cluster_name(name)].setdefault("secret_files", []).extend(reports)
+    desired.update(steps=steps, places=objects.places, variables=_collect_variable_facts(project, objects))
     if not objects.stack_file:
         warn_about_sockets(services, findings)
         desired.update(
@@ -109,13 +111,13 @@ def _translate_unmasked_project(project: Project, recall: Recall) -> Translation
     return Translation(desired, objects.contents, builds)
 
 
-def _collect_variable_facts(project: Project) -> VariableFacts:
+def _collect_variable_facts(project: Project, objects: Objects) -> VariableFacts:
     uses = None if project.request.stack_file else Uses(project)
     return VariableFacts(
         has_stored=bool(project.request.stored),
         digest=digest_variables(project.request.stored),
         confidential=stored.find_confidential_values(project.request),
-        notes=list(project.notes),
+        notes=[*project.notes, *(note for path in objects.sent_stand_ins for note in project.stand_ins[path].notes)],
         build_notes=stored.describe_build_arguments(project.document, project.request),
         stored_arguments={
             to_cluster_name(name): stored.list_stored_arguments(service, project.request)
@@ -207,6 +209,8 @@ def _make_steps(project: Project, found: dict[str, Any], after: Needs, built: di
         steps[short] = make_step(service, found[short], after[name], build.digest if build else None, local[short])
         if build:
             steps[short]["base_image"] = build.base
+        if build and build.secret_files:
+            steps[short]["secret_files"] = list(build.secret_files)
         if read_only := [item.get("target") for item in service["volumes"] if item["read_only"]]:
             steps[short]["read_only"] = read_only
         if blanks := project.blank_env_files.get(name):

@@ -24,7 +24,7 @@ from urllib.parse import unquote_to_bytes
 
 from ..api.answers import Json
 from ..api.errors import ClientError
-from ..compose.content import MOUNT_POINT, ROOT, Content
+from ..compose.content import BLANK, MOUNT_POINT, ROOT, Content
 from ..compose.context_archive import ArchiveWriter
 from .builder_archive import write_upload
 
@@ -98,6 +98,9 @@ def write_layer(target: IO[bytes], content: Content, paths: Sequence[str], numbe
             if path in content.statuses:
                 mode, packed = archive.add_path(os.path.join(content.folder, path), f"{ROOT}/{path}")
                 files[listed] = content.format_entry(mode, packed)
+            elif path in content.blanks:
+                archive.add_bytes(f"{ROOT}/{path}", b"")
+                files[listed] = BLANK
             elif listed in content.listing:
                 archive.add_folder(f"{ROOT}/{path}")
                 files[listed] = MOUNT_POINT

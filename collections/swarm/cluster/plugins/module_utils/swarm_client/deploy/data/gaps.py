@@ -13,7 +13,15 @@ from ...rules.findings import Finding, Kind, Severity
 from ..changes import Plan
 from ..desired import Desired, Gap
 from ..state import FILES, NO_FILES, SLOT, State, list_mounts
-from .project_folders import CONTENT, PATH, parse_files_version, read_mount_labels
+from .project_folders import (
+    CONTENT,
+    PATH,
+    find_deployed_kinds,
+    format_folder,
+    is_newly_shared,
+    parse_files_version,
+    read_mount_labels,
+)
 
 MISSING = Kind(
     "missing",
@@ -26,7 +34,7 @@ NEW_VOLUME = Kind(
     "new-volume",
     Severity.CONSENT,
     "the new volume or path",
-    "A mount would switch from a volume with data to a new place, as after a rename or a typo.",
+    "A mount would switch from its data to a new place, as after a rename, or when replicas begin to share a folder.",
     flag="allow_empty",
 )
 
@@ -45,6 +53,20 @@ def check_gaps(desired: Desired, state: State, plan: Plan, origin: Origin) -> It
             finding = Finding(MISSING, path, desired.prefix_place(short, "", text))
             yield finding if deployed and deployed != state.images[short].reference else finding.to_warning()
     yield from _reject_empty_successors(desired, state)
+    yield from _ask_before_sharing(desired, state)
+
+
+def _ask_before_sharing(desired: Desired, state: State) -> Iterator[Finding]:
+    """Yield each folder whose replicas would leave their own copies, which moves them all to one host."""
+    deployed = find_deployed_kinds(state)
+    for folder in (it for it in desired.folders if is_newly_shared(it, desired, deployed)):
+        path = format_folder(folder["path"])
+        fact = (
+            f"{folder['place']}: each replica has its own copy of {path}, which loses what it writes. They would share "
+            f"volume {folder['volume']}, and so move to one host"
+        )
+        remedy = f"If they only read it, add :ro. To keep the copies, add the label `swarm.volumes.{CONTENT}: {path}`."
+        yield Finding(NEW_VOLUME, folder["volume"], fact, remedy)
 
 
 def _is_committed(gap: Gap, state: State, origin: Origin) -> bool:

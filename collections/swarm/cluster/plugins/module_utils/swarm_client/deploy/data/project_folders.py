@@ -14,7 +14,7 @@ import shlex
 from collections.abc import Collection, Iterator, Mapping
 
 from ...api.answers import Json
-from ...api.parts import volume_options_of
+from ...api.parts import container_of, file_name_of, volume_options_of
 from ...api.schema import KeptService, Mount, Service
 from ...rules import levels
 from ...rules.findings import Finding
@@ -88,9 +88,29 @@ def find_deployed_kinds(state: State, read_only: Collection[str] = ()) -> dict[s
     kinds |= {
         path: CONTENT for path, it in mounts if it["Type"] == CONTENT and (path in read_only or not it.get("ReadOnly"))
     }
+    kinds |= dict.fromkeys(_list_env_files(state), CONTENT)
     return kinds | {
         path: MERGED if FILES in read_mount_labels(it) else DATA for path, it in mounts if it["Type"] != CONTENT
     }
+
+
+def _list_env_files(state: State) -> Iterator[str]:
+    """Yield the path of each merged folder's `.env` that a service gets as a config."""
+    for service in (*state.services.values(), *state.departed.values()):
+        targets = {file_name_of(config) for config in container_of(service["Spec"]).get("Configs") or ()}
+        for mount in list_mounts(service["Spec"]):
+            labels = read_mount_labels(mount)
+            if FILES in labels and posixpath.join(mount["Target"], ".env") in targets:
+                yield posixpath.normpath(f"{labels[PATH]}/.env")
+
+
+def is_newly_shared(folder: ProjectFolder, desired: Desired, deployed: Mapping[str, str]) -> bool:
+    """Return whether replicas that have their own copies of a folder would get a volume that no label asks for."""
+    services = (desired.whole or desired).services
+    has_replicas = any((services[name.replace(".", "-")].get("replicas") or 1) > 1 for name in folder["writers"])
+    return (
+        deployed.get(folder["path"]) == CONTENT and folder["kind"] == MERGED and has_replicas and not folder["labelled"]
+    )
 
 
 def _list_folder_mounts(services: Mapping[str, Service | KeptService]) -> list[tuple[str, Mount]]:
@@ -112,6 +132,8 @@ def review_folders(desired: Desired, state: State, plan: Plan) -> None:
                 f"Upgrade all hosts, add :ro, or name it in the label swarm.volumes.{DATA} or swarm.volumes.{CONTENT}."
             )
             plan.findings.append(Finding(LOW_LEVEL, path, fact))
+        elif is_newly_shared(folder, desired, deployed):
+            pass  # gaps.py asks
         elif (was == CONTENT) != (folder["kind"] == CONTENT) and folder["writers"] and not folder["labelled"]:
             fact = f"{place}: another deployment has just given {path} another kind; deploy again"
             plan.findings.append(Finding(INVALID, path, fact))

@@ -1,0 +1,102 @@
+"""Recognises the files of a project that hold secrets, and the programs that read an env file."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Callable, Iterator
+from itertools import islice
+
+from ..resources.inputs import is_env_name
+from .folder_files import is_tracked
+from .project import Project
+from .request import CLUSTER, SHELL, read_local_file
+
+_LIBRARIES = {"node_modules", "vendor", "site-packages", ".venv", "venv", ".git"}
+_TEMPLATE = re.compile(r"(?i)(^|[._-])(example|sample|template|tmpl|tpl|dist|schema)s?([._-]|$)")
+_CODE = (".php", ".py", ".rb", ".js", ".mjs", ".cjs", ".ts", ".sh", ".pl", ".cgi", ".lua")
+_ASSIGNMENT = re.compile(r"(?m)^[ \t]*(?:export[ \t]+)?([\w.-]+)[ \t]*[=:][ \t]*(.*)$")
+_NO_VALUE = re.compile(r"""(""|''|null|["']?\$\{\w+\}["']?)?\s*((?<!\S)#.*)?""")
+_SECRET_NAME = re.compile(r"(?i)(.*_)?(\w*PASSW(OR)?D|PASS|PWD|PASSPHRASE|SECRET|TOKEN|(API)?KEY|KEY_BASE|SALT)")
+_PUBLIC_NAME = re.compile(r"(VITE|REACT_APP|VUE_APP|GATSBY)_.*|(.*_)?(PUBLIC|PUBLISHABLE)_.*")
+_PASSWORD_IN_URL = re.compile(r"://[^/\s:@]*:[^/\s@$]+@")
+_KEY_NAME = re.compile(r".*\.(key|pem)|id_(rsa|dsa|ecdsa|ed25519)")
+
+_FRAMEWORKS = ("manage.py", "artisan", "bin/console", "config.ru", "mix.exs")
+"""Their projects read `.env`, and serve only a subfolder."""
+_MANIFESTS = ("composer.json", "requirements.txt", "pyproject.toml", "Pipfile", "Gemfile", "package.json")
+_ENV_READER = re.compile(rb"(?i)dot_?env|decouple|django-environ|pydantic.settings|--env-file|(?<![\w)\]])\.env\b")
+_MOST_SOURCES, _LARGEST_SOURCE = 500, 256 << 10
+
+
+def is_of_library(path: str) -> bool:
+    """Return whether a relative path belongs to installed packages, whose keys and env files are test data."""
+    return not _LIBRARIES.isdisjoint(path.split("/"))
+
+
+def list_declared_files(project: Project) -> set[str]:
+    """Return the files of the project's secrets, and the env files that give a secret's variable a value."""
+    secrets = [entry for _key, entry in project.document["secrets"].items()]
+    files = {entry.get("file") for entry in secrets if entry["file"]}
+    for source, variables in project.request.layers.items():
+        if source not in (SHELL, CLUSTER) and any(variables.get(entry.get("environment")) for entry in secrets):
+            files.update(os.path.join(project.request.folder, name) for name in source.split(", "))
+    return files
+
+
+def is_env_file(path: str, project: Project) -> bool:
+    """Return whether the project uses a file as an env file, or its name is that of one and not of a template."""
+    name = os.path.basename(path)
+    has_env_name = is_env_name(name) and not _TEMPLATE.search(name) and not name.endswith(_CODE)
+    return has_env_name or path in project.env_files or path in project.stand_ins
+
+
+def holds_secrets(path: str, read: Callable[[str], bytes] = read_local_file) -> bool:
+    """Return whether an env file may hold a secret: any value if git lacks it, or else one that looks like a secret."""
+    try:
+        text = read(path).decode("utf-8-sig", "replace")
+    except OSError:  # a folder or a broken link; sending an unreadable file reports that
+        return False
+    entries = [(name, value) for name, value in _ASSIGNMENT.findall(text) if not name.startswith("COMPOSE_")]
+    values = {name: value for name, value in entries if not _NO_VALUE.fullmatch(value)}
+    if any(_looks_secret(name, value) for name, value in values.items()):
+        return True
+    return bool(values) and not is_tracked(path)
+
+
+def _looks_secret(name: str, value: str) -> bool:
+    has_secret_name = _SECRET_NAME.fullmatch(name) and not _PUBLIC_NAME.fullmatch(name)
+    return bool(has_secret_name or _PASSWORD_IN_URL.search(value))
+
+
+def is_private_key(path: str) -> bool:
+    """Return whether a file has the name and the text of a private key."""
+    return bool(_KEY_NAME.fullmatch(os.path.basename(path))) and b"PRIVATE KEY-----" in _read_start(path)
+
+
+def has_framework(folder: str) -> bool:
+    """Return whether a folder is the top of an application such as Django's or Laravel's."""
+    return any(os.path.isfile(os.path.join(folder, name)) for name in _FRAMEWORKS)
+
+
+def reads_env_file(folder: str) -> bool:
+    """Return whether a program in this folder seems to read an env file."""
+    sources = islice(_list_sources(folder), _MOST_SOURCES)
+    return has_framework(folder) or any(_ENV_READER.search(_read_start(path)) for path in sources)
+
+
+def _list_sources(folder: str) -> Iterator[str]:
+    """Yield the code and the lists of dependencies, those of the top folder first."""
+    for parent, folders, names in os.walk(folder):
+        folders[:] = sorted(set(folders) - _LIBRARIES)
+        yield from (os.path.join(parent, name) for name in sorted(names) if name.endswith(_CODE) or name in _MANIFESTS)
+
+
+def _read_start(path: str) -> bytes:
+    if not os.path.isfile(path):  # a pipe would block
+        return b""
+    try:
+        with open(path, "rb") as file:
+            return file.read(_LARGEST_SOURCE)
+    except OSError:
+        return b""

@@ -9,7 +9,8 @@ from ansible_collections.swarm.cluster.plugins.module_utils import cluster_dutie
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import Client
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import NoAnswer
 
-from swarm_agent.model.levels import LevelReport
+from swarm_agent.manager.control import levels
+from swarm_agent.model.levels import V0_10, LevelReport
 from swarm_agent.node.introspection import Introspection
 from tests.unit.api.kit import make_node
 
@@ -148,6 +149,19 @@ async def test_an_untracked_override_file_is_named(shop, team, find):  # noqa: F
     assert await find("untracked_overrides") == []
     await shop("deploy --allow local:compose.override.yaml")
     assert await find("untracked_overrides") == ["compose.override.yaml of shop"]
+
+
+async def test_seeded_previews_are_named_until_somebody_decides(shop, find, monkeypatch):  # noqa: F811
+    monkeypatch.setattr("swarm_agent.manager.previews.seeding.choose_backups", lambda *_: [])
+    shop.write(1)
+    with monkeypatch.context() as before:
+        before.setattr(levels, "current", lambda _view: V0_10)
+        await shop("preview set shop --domain preview.test --seed shop")
+        await shop("deploy --preview old --allow open:shop--old --allow untracked:key")
+    await shop("deploy --preview new --allow untracked:key")
+    assert (await find("seeded_setups"), await find("open_previews")) == (["shop"], ["shop--old"])
+    await shop("preview set shop --login")
+    assert await find("open_previews") == ["shop--old"]  # still not isolated
 
 
 async def test_only_an_offsite_copy_in_a_bucket_is_named(upgraded, find, monkeypatch):

@@ -30,6 +30,7 @@ from .test_ownership import COMMIT, repository, sh
 
 # ruff: noqa: F811
 GUARD = "services: {web: {labels: {swarm.http.allow: 192.0.2.0/24}}}"
+OPEN = "open:shop_web:swarm.http.allow"
 BOTH = "COMPOSE_FILE=compose.yaml:prod.yaml\n"
 ROUTE = {"swarm.http.host": "${SITE:-local.test}", "swarm.http.port": "80"}
 KEY = {"secrets": {"key": {"file": "key"}}}
@@ -87,7 +88,7 @@ async def test_all_reasons_come_at_once_with_their_remedies(shop, team):
     told = await refuse(shop, line)
     for text in ("Pull that commit", BOTH.strip(), "swarm env set SITE", "swarm env set PW"):
         assert text in told
-    await shop(f"{line} --allow-older --allow-empty --allow-local")
+    await shop(f"{line} --allow-older --allow-empty --allow-local --allow {OPEN}")
     assert "no changes" in await shop(line)
     assert "hunter" not in json.dumps((await shop.door.call("GET", f"{PATH}?stack=shop"))[1])
 
@@ -110,7 +111,7 @@ async def test_a_commit_may_delete_a_file_and_a_variable(shop, team):
     (team.remote / "prod.yaml").unlink()
     team.commit(labels={**ROUTE, "swarm.http.host": "new.test"})
     team.enter("pipeline")
-    await shop("deploy")
+    await shop(f"deploy --allow {OPEN}")
 
 
 @pytest.mark.parametrize(
@@ -166,7 +167,7 @@ async def test_a_checkout_may_edit_its_values_until_another_has_changed_them(sho
 async def test_an_ignored_file_that_differs_stops(shop, team, file, ours, theirs):
     team.commit(KEY, secrets=["key"], env_file=".env", labels=ROUTE)
     team.enter("admin", files={"key": "k", ".env": "A=1"} | ({file: ours} if ours else {}))
-    await shop("deploy")
+    await shop("deploy --allow local:compose.override.yaml")
     team.enter("colleague", files={"key": "k", ".env": "A=1"} | ({file: theirs} if theirs else {}))
     assert "--allow " in await refuse(shop)
 

@@ -22,6 +22,7 @@ from .swarm_client.deploy.state import list_mounts
 from .swarm_client.deploy.traffic.loopback import find_open_ports
 from .swarm_client.operations import offsite
 from .swarm_client.resources import blobs, history
+from .swarm_client.resources.previews import list_lacking, list_setups
 from .swarm_client.resources.registry_logins import HUB, LOGIN_LABEL, parse_registry
 from .swarm_client.resources.stack_variables import list_variables
 from .swarm_client.resources.volumes import read_feature_level
@@ -114,6 +115,32 @@ def find_untracked_overrides(cluster: Cluster) -> Iterator[str]:
         for entry in history.read_history(cluster.client, stack, level)[-1:]:
             if override := find_untracked_override(entry):
                 yield f"{override} of {stack}"
+
+
+@DUTIES.add(
+    "0.11",
+    AFTER,
+    "New previews of this project are isolated and ask for a login, because it has a seed. Install this release in "
+    "their pipeline, and give your reviewers the output of `swarm preview login PROJECT`; see docs/how-to/previews.md.",
+)
+def find_seeded_setups(cluster: Cluster) -> Iterator[str]:
+    for setup in list_setups(cluster.client):
+        settings = setup["Settings"]
+        if settings["Seed"] and not {"Isolated", "Login"} <= settings.keys():
+            yield setup["Project"]
+
+
+@DUTIES.add(
+    "0.11",
+    AFTER,
+    "This preview has its seed's data, but lacks isolation or a login, so its next deployment asks. Remove it and "
+    "deploy it again; see docs/reference/previews.md.",
+)
+def find_open_previews(cluster: Cluster) -> Iterator[str]:
+    for setup in list_setups(cluster.client):
+        for preview in setup["Previews"]:
+            if preview["Seed"] and not preview["IsRemoved"] and list_lacking(setup["Settings"], preview):
+                yield preview["Stack"]
 
 
 @DUTIES.add(

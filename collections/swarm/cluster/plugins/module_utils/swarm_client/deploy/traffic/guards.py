@@ -23,9 +23,9 @@ from ..state import State
 OPEN = Kind(
     "open",
     Severity.CONSENT,
-    "the service, and its label or port",
-    "A route would lose a guard, or a rollback would open a database's port or one that bypasses a guard. The flag "
-    "covers only a rollback.",
+    "the service with its label or port, or the preview",
+    "A route would lose a guard, a seeded preview lacks isolation or a login, or a rollback would open a port that "
+    "belongs on the loopback address. The flag covers only a rollback.",
     flag="allow_older",
 )
 ANY_PORT = 0

@@ -111,7 +111,7 @@ def write_move(project, is_moved, **more):
     )
 
 
-async def test_a_move_that_opens_a_path_says_so_in_the_plan_and_a_failure_closes_it(
+async def test_a_move_that_opens_a_path_needs_consent_and_a_failure_closes_it(
     upgraded, project, stack, command, monkeypatch
 ):
     def refuse_new(services, service, *arguments, send=Services.send, **more):
@@ -122,12 +122,12 @@ async def test_a_move_that_opens_a_path_says_so_in_the_plan_and_a_failure_closes
     write_move(project, False)
     await stack()
     write_move(project, True, depends_on=["app"])
-    output = (await command("--dry-run"))[1]
-    assert re.search(r"shop_app .*a\.test/admin without .*shop_admin", output)
+    code, output = await command("--dry-run")
+    assert code and re.search(r"shop_app .*a\.test/admin without .*shop_admin", output)
     assert "loses the guard" not in output
     monkeypatch.setattr(Watch, "compute_status", lambda *_: Status(READY, ""))
     monkeypatch.setattr(Services, "send", refuse_new)
-    output = (await command())[1]
+    output = (await command("--allow", "open:shop_app"))[1]
     assert "rolled back to the old version: shop_app" in output and "has lost" not in output
 
 

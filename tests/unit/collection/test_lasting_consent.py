@@ -46,6 +46,23 @@ async def test_a_first_deployment_stops_and_its_consent_lasts(shop, team, top, w
         await forget_first_deployment(shop)
 
 
+@pytest.mark.parametrize("web", [{"environment": ["SITE", "PAY=${PAY}"]}, {"env_file": ".env"}])
+async def test_a_staging_copy_takes_no_value_from_the_live_env_file(shop, team, web):
+    team.commit(**web)
+    team.enter("admin", files={".env": "SITE=live\nPAY=hunter1\n", "staging.env": "SITE=staging\n"})
+    await shop("-p staging env import staging.env")
+    assert list_stops(await report(shop, "-p staging deploy", code=1)) == ["local:PAY"]
+    await shop("-p staging env set PAY=test")
+    await shop("-p staging deploy")
+
+
+async def test_an_imported_env_file_of_a_service_leaves_the_main_env_file_in_use(shop, team):
+    team.commit(env_file="app.env", environment=["PAY"])
+    team.enter("admin", files={".env": "PAY=hunter1\n", "app.env": "A=1\n"})
+    await shop("env import app.env")
+    await shop("deploy")
+
+
 async def test_the_advice_leaves_the_override_file_out(shop, team):
     team.commit()
     team.enter("admin", files=OVERRIDE)

@@ -147,7 +147,7 @@ def test_a_commit_is_clean_only_if_it_has_what_is_deployed(tmp_path, script, unc
 async def test_the_plan_lists_its_files(shop):  # noqa: F811
     repository(shop.folder, files={"compose.yaml": WEB, ".gitignore": "*.override.yaml\n.env"})
     sh(shop.folder, "echo 'services: {}' > compose.override.yaml; touch .env")
-    plan = await shop("deploy --dry-run")
+    plan = await shop("deploy --dry-run --allow local:compose.override.yaml")
     assert "files: compose.yaml, compose.override.yaml, .env\n" in plan
     assert "-dirty (not as committed: compose.override.yaml)" in plan
 

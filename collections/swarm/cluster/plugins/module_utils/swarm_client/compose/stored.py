@@ -9,9 +9,10 @@ from __future__ import annotations
 import contextlib
 import os
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from ..deploy.checks.variables import SHORTEST, mask_values
+from ..resources.inputs import is_env_name
 from .nodes import ComposeError, Findings, Node, list_workloads
 from .request import CLUSTER, DOT_ENV, Request
 from .variables import find_references
@@ -102,6 +103,15 @@ def describe_differences(request: Request) -> list[str]:
     if only_here:
         notes.append(f"{', '.join(only_here)}: only in {DOT_ENV}, not in the cluster, so this machine's value is used.")
     return notes
+
+
+def find_replacements(request: Request, read_files: Iterable[str]) -> list[str]:
+    """Return the files that the stack has imported instead of `.env`, such as staging.env.
+
+    `read_files` are the env files that the project reads by their own names."""
+    imported = {file for variable in request.stored.values() for file in variable.files}
+    own = {os.path.relpath(path, request.folder) for path in read_files}
+    return [] if DOT_ENV in imported else sorted(filter(is_env_name, imported - own))
 
 
 def describe_emptied_values(request: Request) -> dict[str, str]:

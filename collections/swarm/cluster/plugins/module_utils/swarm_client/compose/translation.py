@@ -117,6 +117,7 @@ def _collect_variable_facts(project: Project, objects: Objects) -> VariableFacts
         has_stored=bool(project.request.stored),
         digest=digest_variables(project.request.stored),
         confidential=stored.find_confidential_values(project.request),
+        replacements=stored.find_replacements(project.request, [*project.env_files, *project.stand_ins]),
         notes=[*project.notes, *(note for path in objects.sent_stand_ins for note in project.stand_ins[path].notes)],
         build_notes=stored.describe_build_arguments(project.document, project.request),
         stored_arguments={

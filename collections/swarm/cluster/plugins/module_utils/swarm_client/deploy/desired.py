@@ -172,6 +172,7 @@ class VariableFacts(TypedDict, total=False):
     """What the files' reader has seen of the variables."""
 
     has_stored: bool
+    replacements: list[str]  # the files that were imported instead of .env
     digest: str  # of the stored variables that the files were read with
     confidential: dict[str, str]  # the stored values that no message may show
     notes: list[str]

@@ -38,8 +38,8 @@ from .checks import (
 from .data import new_volumes
 from .data.outer_folders import check_outer_folders
 from .desired import Desired, Options
-from .image import lost, platforms, updates
-from .plan import selection
+from .image import lost, platforms, shared_tags, updates
+from .plan import downgrades, selection
 from .plan.first_imports import check_first_imports
 from .plan.objects import EXTERNAL
 from .plan.planning import check_label_levels
@@ -108,6 +108,7 @@ def _run_checks(review: Review) -> Iterator[Finding]:
     yield from former_name.check_former_name(desired, state, plan)
     yield from find_failed_pulls(review.services, desired, state, options)
     yield from updates.review_updates(desired, state, plan) if options.min_age is not None else ()
+    yield from shared_tags.check_tags(desired, state, options)
     yield from find_forbidden_images(review.services, desired, state, options)
     if desired.stack_file:
         yield from signing_keys.check_signing_keys(desired)
@@ -119,6 +120,7 @@ def _run_checks(review: Review) -> Iterator[Finding]:
     yield from ancestry.check_ancestry(state, plan, options.origin, may_diverge=bool(desired.preview))
     yield from emptied.check_emptied(desired, state, plan, options.origin)
     yield from signing_keys.check_signing_keys(desired)
+    yield from downgrades.check_deployment(desired, state, plan)
     yield from check_first_imports(state, plan)
     yield from subnets.check_subnets(desired, state, plan)
     yield from uploads.check_deployment(desired, state, options.origin)

@@ -30,8 +30,8 @@ LOCAL = Kind(
     "local",
     Severity.CONSENT,
     "the variable or file",
-    "An override file that git does not track would be deployed, or a value or file that only this checkout has would "
-    "replace one that another machine has deployed.",
+    "A value or file that only this checkout has may be meant for another place: an override file, the `.env` of "
+    "another stack, or a value that replaces one that another machine has deployed.",
     flag="allow_local",
 )
 MOST_CHECKOUTS = 20
@@ -47,6 +47,7 @@ def check_machine(desired: Desired, state: State, plan: Plan, origin: Origin, re
     if not origin.inputs:
         return
     yield from _check_override(origin)
+    yield from _check_borrowed_values(desired, origin)
     if not repositories.is_same(origin, state.history):
         return
     yield from _compare_files(origin, state, plan)
@@ -74,6 +75,19 @@ def _check_override(origin: Origin) -> Iterator[Finding]:
         fact = f"git does not track {override}, so it may have the settings of this machine, such as a debug port"
         remedy = f"To leave it out, deploy with `swarm -f {shlex.quote(main)} deploy` (file in Ansible)."
         yield Finding(LOCAL, override, fact, remedy, is_lasting=True)
+
+
+def _check_borrowed_values(desired: Desired, origin: Origin) -> Iterator[Finding]:
+    """Yield each value from `.env` for a stack that has imported another file. That `.env` is another stack's."""
+    if not (replacements := desired.variables.get("replacements")):
+        return
+    for use in desired.variables.get("uses", ()):
+        name = inputs.name_subject(use["name"])
+        is_borrowed = use.get("file") == ".env" and origin.inputs.sources.get(use["name"]) == CHECKOUT
+        if is_borrowed and inputs.is_variable(use["name"]):
+            fact = f"the stack has imported {join_names(replacements)}, but would get {name} from .env"
+            remedy = f"Give the stack its own value with `swarm -p {desired.name} env set {name}`."
+            yield Finding(LOCAL, name, fact, remedy, is_lasting=True)
 
 
 def record_inputs(desired: Desired, state: State, origin: Origin, plan: Plan) -> tuple[inputs.Inputs, bool]:

@@ -261,7 +261,7 @@ def _compare_merged_folders(desired: Desired, state: State, data: DataPlan) -> I
             f"the stack would get {format_paths(folder['path'], added, MOST_NAMED)} from this machine, which the "
             f"server's {data.copies[volume]} does not have"
         )
-        yield Finding(FILE, subjects[0], fact, "If they are old data, remove them from your project.")
+        yield Finding(FILE, subjects[0], fact, "If they are old data, move them out of your project.")
 
 
 def check_room(project: Project, measured: Sequence[Json]) -> Iterator[Finding]:

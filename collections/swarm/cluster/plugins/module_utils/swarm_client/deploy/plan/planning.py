@@ -19,13 +19,13 @@ from ...resources.stack_successors import (
     shares_data,
 )
 from ...rules import levels
-from ...rules.findings import Finding, Kind, Severity
+from ...rules.findings import Finding
 from ...rules.job_labels import CRON, ON_DEMAND
 from ...rules.label_rules import Place
 from ...rules.label_table import TABLE
 from ..changes import INVALID, LOW_LEVEL, NOT_APPLIED, TWO_WRITERS, BuildImage, DeclareService, Plan, Remove, Repeat
 from ..checks import ownership
-from ..data import backup_plans, gaps, kept_folders, merges, project_folders, storage, writes
+from ..data import backup_plans, gaps, kept_folders, merges, project_folders, renames, storage, writes
 from ..data.kept_folders import Folders
 from ..desired import Desired, Options
 from ..graphs import Needs, add_waits, sort_needs
@@ -36,9 +36,6 @@ from .objects import plan_objects, plan_removals
 from .private_files import apply_file_owners
 from .services import LINKS_LABEL, loses_schedule, plan_service
 from .stack_files import plan_stack_file
-
-RERUN = Kind("rerun", Severity.WARNING, "the service", "The service exits with code 0, and is restarted each time.")
-_ONCE = 'Write restart: "no" if it should run once'
 
 
 def make_plan(desired: Desired, state: State, options: Options) -> Plan:
@@ -97,9 +94,9 @@ def _plan_project(desired: Desired, state: State, options: Options) -> Plan:
     route_moves.warn_of_lost_names(state, plan)
     backup_plans.add_backups(backups, plan)
     plan.findings += gaps.check_gaps(desired, state, plan, options.origin)
+    plan.findings += renames.check_renames(desired, state, plan)
     if options.wait:  # otherwise a rollback may need the old versions
         plan_removals(desired, state, names, options, plan)
-    _explain_restarts(desired, state, plan)
     plan.notes += public_ports.describe_opened_ports(state, plan)
     plan.notes += ipv6.describe_ipv4_services(desired, state, plan)
     if state.level < levels.COMPOSE_TASKS and any(step["links"] for step in desired.steps.values()):
@@ -148,10 +145,7 @@ def _keeps_its_mode(short: str, desired: Desired, state: State, plan: Plan) -> b
 def _plan_storage(desired: Desired, state: State, untouched: set[str], plan: Plan) -> dict[str, Json]:
     """Return each service's options with its kept folders, the label for its volumes, and its fixed host."""
     whole = desired.whole or desired  # services that share a volume get one decision, whichever of them are deployed
-    users = [
-        storage.User.from_service(it, whole.to_full_name(it), whole.services[it], step, state.find_spec(it))
-        for it, step in whole.steps.items()
-    ]
+    users = storage.read_users(whole, state)
     owners = {it["Name"]: it["Hostname"] for it in state.volumes} if state.level >= levels.VOLUMES else None
     if owners is None and any(user.volumes for user in users):
         fact = "volumes are not managed until all hosts are upgraded, so their services stay on one host"
@@ -186,6 +180,9 @@ def _plan_storage(desired: Desired, state: State, untouched: set[str], plan: Pla
         present = labels_of(specs.get(short, {}))  # it stays, or the next deployment would change the service
         if beside := companions.get(short) or present.get(storage.BESIDE):
             params["labels"] = {**params["labels"], storage.BESIDE: beside}
+    for short, added in decision.constraints.items():
+        placement = found[short]["placement"]
+        found[short]["placement"] = {**placement, "constraints": [*(placement["constraints"] or ()), *added]}
     for short, host in hosts.choose_hosts(desired, state, decision.pinned, plan).items():
         constraints = [storage.ON_HOST + host] if host else None
         found[short]["placement"] = {**found[short]["placement"], "constraints": constraints}
@@ -219,22 +216,3 @@ def add_services(declared: list[DeclareService], orphans: dict[str, Service], op
     for change in declared:
         plan.changes += [*(it for it in removals if it.successors[:1] == (change.short,)), change]
     plan.changes += [it for it in removals if not it.successors]
-
-
-def _explain_restarts(desired: Desired, state: State, plan: Plan) -> None:
-    """Add the notes and warnings about services without a restart policy.
-
-    Without `restart`, Compose runs a container once, and the cluster runs it again whenever it ends."""
-    unstated = {
-        short: state.find_service(short) for short, it in desired.services.items() if "restart_config" not in it
-    }
-    for short, service in unstated.items():
-        if service and any(task["Status"]["State"] == "complete" for task in state.list_tasks(service)):
-            text = (
-                f"the service has exited with code 0, and the cluster runs it again each time. {_ONCE}, or else "
-                "restart: always."
-            )
-            plan.warn(RERUN, short, desired.prefix_place(short, "", text))
-    signs = ("publish", "healthcheck")  # of a server
-    if new := [it for it, service in unstated.items() if not service and not any(map(desired.services[it].get, signs))]:
-        plan.notes.append(f"A service without restart runs again whenever it ends: {', '.join(new)}. {_ONCE}.")

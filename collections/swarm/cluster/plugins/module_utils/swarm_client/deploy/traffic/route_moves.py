@@ -16,7 +16,7 @@ from ...api.schema import ServiceSpec
 from ...resources.routes import read_route_claims
 from ...resources.stack_successors import frees_claim, is_in_the_way
 from ...rules import levels
-from ...rules.findings import Kind, Severity
+from ...rules.findings import Finding, Kind, Severity
 from ..changes import DeclareService, Plan, Remove
 from ..graphs import Needs, add_waits, sort_needs
 from ..progress import READY
@@ -35,7 +35,7 @@ class _Giver(NamedTuple):
 
 
 def review_route_moves(wanted: Needs | None, state: State, plan: Plan) -> None:
-    """Order the moves, and warn about those that leave a path open. `wanted` has the waits that the files ask for; None
+    """Order the moves, and ask about those that leave a path open. `wanted` has the waits that the files ask for; None
     if the services cannot wait."""
     givers = [_Giver(it.name, spec_of(it.current), it.spec) for it in plan.services.values()]
     givers += [_Giver(name, spec, {}) for name, spec in plan.removed_services.items()]
@@ -53,7 +53,7 @@ def review_route_moves(wanted: Needs | None, state: State, plan: Plan) -> None:
                     f"service {name} serves {host}{path or '/'} without its guard until service {taker.name} has that "
                     f"route. To keep it closed, guard all of {name} first, and open it after this deployment."
                 )
-                plan.warn(OPEN, name, fact)
+                plan.findings.append(Finding(OPEN, name, fact, ignores_flag=True))
 
 
 def warn_of_lost_names(state: State, plan: Plan) -> None:

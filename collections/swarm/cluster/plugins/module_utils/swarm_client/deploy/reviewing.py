@@ -29,6 +29,7 @@ from .checks import (
     neighbours,
     ownership,
     previews,
+    secret_files,
     signing_keys,
     subnets,
     unlike_compose,
@@ -124,6 +125,7 @@ def _run_checks(review: Review) -> Iterator[Finding]:
     yield from check_first_imports(state, plan)
     yield from subnets.check_subnets(desired, state, plan)
     yield from uploads.check_deployment(desired, state, options.origin)
+    yield from secret_files.check_secret_files(desired)
     read_kept = partial(history.read_deployed_services, review.client)
     yield from machine.check_machine(desired, state, plan, options.origin, read_kept)
     yield from unlike_compose.note_differences(desired, plan)

@@ -94,6 +94,12 @@ _MOVE_TO = {
     Place.NODE: "make it a label of a node (docker node update --label-add, or swarm_node)",
     Place.CLUSTER: "it is a setting of the cluster (set by `swarm`, or by swarm_cluster)",
 }
+_GUARD_WORDS = {
+    **dict.fromkeys(("basicauth", "auth", "htpasswd"), "swarm.http.basic_auth"),
+    "forwardauth": "swarm.http.forward_auth",
+    **dict.fromkeys(("allow", "allowlist", "whitelist", "ipallowlist", "ipwhitelist"), "swarm.http.allow"),
+}
+"""The guard that a part of a name stands for, without its capitals and punctuation."""
 _MOST_SHOWN = 100  # characters of a user's label in a message
 
 
@@ -124,13 +130,13 @@ class LabelTable:
             return Verdict(f"label {shown} has no effect on {place.value}; {_choose_remedy(rows)}")
         if meant := self._find_near_miss(name, place):
             return Verdict(f"label {shown} is not known; {self._suggest_label(meant, place)}")
+        if guard := _find_meant_guard(name, place):
+            return Verdict(f"label {shown} is not known; {self._suggest_label(guard, place)}")
         if not name.lower().startswith(PREFIX):
             return None
         if group := _find_reserved_group(name, place):
             return Verdict(f"label {shown} is not known; {self._suggest_choices(name, group, place)}")
         alike = self._find_same_ending(name, place)
-        if alike and _is_guard_name(name):
-            return Verdict(f"label {shown} is not known; {self._suggest_label(alike, place)}")
         advice = self._suggest_label(alike, place) if alike else "that is fine if another tool reads it"
         return Verdict(f"label {shown} is not known and has no effect; {advice}", is_refusal=False)
 
@@ -226,9 +232,14 @@ def _find_reserved_group(name: str, place: Place) -> str:
     return next((group for group in _RESERVED.get(place, ()) if group.removesuffix("s") == written), "")
 
 
-def _is_guard_name(name: str) -> bool:
-    """Return whether the name looks like an access restriction. If it got only a warning, a site would stay open."""
-    return name.lower() == f"{PREFIX}allow" or name.lower().endswith((".basic_auth", ".forward_auth"))
+def _find_meant_guard(name: str, place: Place) -> str:
+    """Return the guard that an unknown name looks like, or "". If it got only a warning, a site would stay open."""
+    first, *others = map(_extract_letters, name.split("."))
+    is_ours = first == "http" or (len(first) < 7 and _is_within_distance(1, first, "swarm"))
+    has_other_refusal = name.lower().startswith(PREFIX) and _find_reserved_group(name, place)
+    if not is_ours or has_other_refusal or _resolve_place(place) is not Place.SERVICE:
+        return ""
+    return next((_GUARD_WORDS[part] for part in others if part in _GUARD_WORDS), "")
 
 
 def _is_in_same_group(name: str, known: str) -> bool:

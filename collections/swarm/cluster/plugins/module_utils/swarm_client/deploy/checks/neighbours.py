@@ -20,6 +20,7 @@ from ..changes import Plan
 from ..data.storage import read_fixed_host
 from ..desired import RUN_OF, Desired
 from ..state import State, list_mounts
+from .guard_gaps import check_guard_gaps
 
 ALIAS = Kind(
     "alias", Severity.CONSENT, "NETWORK:NAME", "A DNS name would also lead to another stack.", flag="take_over"
@@ -30,7 +31,7 @@ PATH = Kind(
 
 
 def check_neighbours(desired: Desired, state: State, plan: Plan) -> Iterator[Finding]:
-    """Yield the shared names and paths of a finished plan."""
+    """Yield the shared names and paths of a finished plan, and the routes that lead around a neighbour's guard."""
     others = _list_other_services(state)
     changes = plan.services
     specs = {
@@ -41,6 +42,7 @@ def check_neighbours(desired: Desired, state: State, plan: Plan) -> Iterator[Fin
             yield from _check_network(entry, specs, others, desired, state)
     for short, spec in specs.items():
         yield from _check_paths(short, spec, others, desired, state)
+    yield from check_guard_gaps(desired, state, plan)
 
 
 def check_restored_names(state: State, plan: Plan) -> Iterator[Finding]:

@@ -109,14 +109,23 @@ def write(shop, services):
 
 
 @pytest.mark.parametrize("case", GAPS)
-async def test_a_gap_needs_consent_also_if_it_runs_already(shop, case):
+async def test_a_gap_needs_consent_once(shop, case):
     services, subject = GAPS[case]
     write(shop, services)
     refusal = await shop("deploy --allow-older", code=1)
     assert re.findall(r"--allow (\S+)", refusal) == [f"open:{subject}"] and not shop.count(Service)
     assert "ann" not in refusal.split()
     await shop(f"deploy --allow open:{subject}")
-    assert f"open:{subject}" in await shop("deploy --dry-run", code=1)
+    await shop("deploy --dry-run")
+
+
+async def test_a_gap_that_runs_already_asks_at_the_next_deployment(shop, monkeypatch):
+    services, subject = GAPS["another name"]
+    write(shop, services)
+    with monkeypatch.context() as earlier_release:
+        earlier_release.setattr("swarm_client.deploy.checks.neighbours.check_guard_gaps", lambda *_: ())
+        await shop("deploy")
+    assert f"open:{subject}" in await shop("deploy", code=1)
 
 
 @pytest.mark.parametrize("case", [it for it in GAPS if "behind the routers" not in it])

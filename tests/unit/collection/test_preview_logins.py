@@ -66,7 +66,8 @@ async def deploy_before_upgrade(shop, monkeypatch):
         before.setattr(levels, "current", lambda _view: V0_10)
         await shop(SEEDED)
         assert "swarm upgrade" in await shop("deploy --preview old --dry-run", code=1)
-        await shop("deploy --preview old --allow open:shop--old")
+        before.setattr("swarm_client.deploy.checks.previews._check_protection", lambda _target: ())
+        await shop("deploy --preview old")
     assert shop.door.store.view().get(PreviewSetup, "shop").login is None
 
 
@@ -145,7 +146,7 @@ async def test_an_upgrade_interrupts_no_preview_asks_at_its_next_deployment_and_
     shop, ci, monkeypatch
 ):
     await deploy_before_upgrade(shop, monkeypatch)
-    refusal = await ci("deploy --preview old", code=1)
+    refusal = await ci("deploy --preview old --allow-older", code=1)
     assert "no isolation and no login" in refusal and "--allow open:shop--old" in refusal
     await ci("deploy --preview new")
     assert [read_protection(shop, f"shop--{it}") for it in ("old", "new")] == [OPEN, PROTECTED]

@@ -62,7 +62,7 @@ def _create_preview(tx: Tx, setup: PreviewSetup, branch: str) -> Preview:
     if len(others) - len(running) >= limits.PREVIEWS.most:
         raise Conflict("too many removed previews wait for a host that is down", remedy="see `swarm preview ls`")
     if taken := sorted(name for name in Owners(tx).volume_names if names.read_stack(name) == stack):
-        raise Conflict(f"volume {join_names(taken)} exists, and is no preview's; remove it, or use another name")
+        raise Conflict(f"volume {join_names(taken)} exists, and is no preview's; use another name")
     seeding.choose_backups(tx, settings.seed)
     host = f"{names.shorten_branch(setup.id, branch)}.{settings.domain}"
     preview = Preview(id=stack, project=setup.id, branch=branch, host=host, is_seeded=not settings.seed)

@@ -164,5 +164,5 @@ def _check_names(view: Reader, project: str) -> None:
     if taken := sorted({name for name in known if name.lower().startswith(prefix)} | stacks & {shared}):
         raise Conflict(
             f"previews need the name {shared} and all that begin with {prefix}, but there is {join_names(taken)}",
-            remedy="remove these, or use another project name for the previews",
+            remedy="use another project name for the previews",
         )

@@ -7,18 +7,8 @@ from collections.abc import Collection
 
 from .preview_names import is_within
 
-_SIGNING_KEY = re.compile(
-    r"((DJANGO|FLASK|RAILS|APP|JWT)_)?(SECRET_KEY(_BASE)?|SIGNING_KEY)|APP_KEY"
-    r"|(APP|AUTH|NEXTAUTH|COOKIE|JWT|SESSION)_SECRET|(\w+_)?ADMIN_(PASSWORD|TOKEN)",
-    re.IGNORECASE,
-)
 _NAME = re.compile(r"(?<![\w.@-])(?<![^/]/)\.?([\w-]+(?:\.[\w-]+)+)(?![\w@-])")
 """A name with dots that is neither a part of a mail address nor a folder in a path."""
-
-
-def is_signing_key(variable: str) -> bool:
-    """Return whether an empty value commonly lets a visitor sign in. An empty key for another site's API does not."""
-    return bool(_SIGNING_KEY.fullmatch(variable))
 
 
 def list_host_names(text: str) -> set[str]:

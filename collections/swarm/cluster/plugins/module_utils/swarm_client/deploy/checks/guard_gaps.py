@@ -76,7 +76,7 @@ def check_guard_gaps(desired: Desired, state: State, plan: Plan) -> Iterator[Fin
 
 
 def _ask(subject: str, fact: str, remedy: str) -> Finding:
-    return Finding(OPEN, subject, fact, remedy, ignores_flag=True)
+    return Finding(OPEN, subject, fact, remedy, ignores_flag=True, is_lasting=True)
 
 
 def _list_routes(service: str, labels: dict[str, str]) -> Iterator[_Route]:

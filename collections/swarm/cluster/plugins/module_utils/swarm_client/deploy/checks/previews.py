@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import base64
 import shlex
 from collections.abc import Iterator
 from dataclasses import replace
@@ -10,15 +9,13 @@ from dataclasses import replace
 from ...resources.inputs import CHECKOUT
 from ...resources.previews import PreviewTarget
 from ...rules.findings import Finding, Kind, Severity
-from ...rules.preview_risks import is_signing_key
-from ..changes import INVALID, Plan
+from ..changes import INVALID
 from ..data.gaps import NEW_VOLUME
 from ..data.writes import WRITES
-from ..desired import EMPTY, LOCAL, Desired, Options
+from ..desired import LOCAL, Desired, Options
 from ..traffic.guards import OPEN
 from .ancestry import OLDER
 from .databases import COLLATION
-from .emptied import EMPTIED
 from .uploads import DELETE
 
 UNTRACKED = Kind(
@@ -34,24 +31,6 @@ def excuse_own_loss(finding: Finding) -> Finding:
     return replace(finding, remedy="").to_warning() if is_own_loss else finding
 
 
-def check_empty_secrets(desired: Desired, plan: Plan) -> Iterator[Finding]:
-    """Yield the secrets that a preview gets empty. With an empty signing key, a visitor could sign in as a user of the
-    seed. The checks of emptied.py compare a deployed service, so only a new one counts here."""
-    required = {it["name"] for it in desired.variables.get("blanks", []) if it["default"] is None}
-    new = {short for short, change in plan.services.items() if change.current is None}
-    for use in (it for it in desired.variables.get("uses", []) if it["name"] in required and it["service"] in new):
-        name, variable = use["name"], use["part"].removeprefix("variable ")
-        if is_signing_key(variable):
-            fact = (
-                f"{name} is empty or not set, and with an empty {variable} visitors may be able to sign in as anybody"
-            )
-            yield Finding(EMPTIED, name, fact, f"Store a value for the previews with `swarm env set {name}`.")
-    for key in desired.secrets:
-        content = desired.contents.get(f"secrets/{key}")  # an external one has none
-        if content is not None and base64.b64decode(content).strip() in (b"", EMPTY):
-            yield Finding(EMPTIED, key, f"{desired.places[f'secrets/{key}']}: secret {key} is empty").to_warning()
-
-
 def _check_protection(target: PreviewTarget) -> Iterator[Finding]:
     """Yield a seeded preview that lacks what a seed means. Adding that would interrupt the preview's users."""
     if not target["lacking"]:
@@ -65,7 +44,7 @@ def _check_protection(target: PreviewTarget) -> Iterator[Finding]:
             f"A new preview gets both, with the seed's data instead of its own: run `swarm -p {project} preview rm "
             f"{branch}`, and deploy again. Or an administrator can pass {flags} to `swarm preview set {project}`."
         )
-    yield Finding(OPEN, target["stack"], fact, remedy)
+    yield Finding(OPEN, target["stack"], fact, remedy, ignores_flag=True, is_lasting=True)
 
 
 def check_preview(desired: Desired, options: Options) -> Iterator[Finding]:

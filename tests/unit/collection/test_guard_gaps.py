@@ -61,7 +61,10 @@ GAPS = {
         {"site": add_labels(route(basic_auth="key"), list_for_traefik(OFFICE)["labels"])},
         f"shop_site:{ROUTER}",
     ),
-    "Caddy's login": ({"site": add_labels(route(), {"caddy_0.basic_auth.ann": "hash"})}, "shop_site:caddy_0.basic_auth"),
+    "Caddy's login": (
+        {"site": add_labels(route(), {"caddy_0.basic_auth.ann": "hash"})},
+        "shop_site:caddy_0.basic_auth",
+    ),
     "Caddy's list": (
         {"site": add_labels(route(), {"caddy.outside.not": f"remote_ip {OFFICE}"})},
         "shop_site:caddy.outside.not",
@@ -84,7 +87,9 @@ HARMLESS = {
     "a redirect": {"site": route(**ADMIN, routes__b__host="b.test", routes__b__redirect="https://shop.test")},
     "a login service": {"site": route(forward_auth="http://login:80/auth"), "login": route(path="/oauth2")},
     "a translated login": {"site": add_labels(route(basic_auth="key"), CHAINED | STAFF)},
-    "no guard of Traefik": {"site": add_labels(route(), {ROUTER: "zip,headers@file", f"{MIDDLEWARE}zip.compress": "1"})},
+    "no guard of Traefik": {
+        "site": add_labels(route(), {ROUTER: "zip,headers@file", f"{MIDDLEWARE}zip.compress": "1"})
+    },
     "an unused middleware": {"site": add_labels(route(), STAFF)},
     "a public range behind the routers": {"site": list_for_traefik(OFFICE), "proxy": PROXY},
     "the PROXY protocol": {

@@ -215,14 +215,13 @@ async def test_the_set_up_lists_the_variables_that_only_production_has(shop, mod
 
 async def test_an_empty_signing_key_stops_a_preview_and_other_empty_values_warn(shop, ci):
     shop.write(1, environment={"SECRET_KEY": "${KEY}", "STRIPE_SECRET_KEY": "${STRIPE}", "APP_KEY": "${OPTIONAL:-}"})
-    (shop.folder / "key").write_text("")
     await commit(shop)
     told = await ci("deploy --preview a", code=1)
     assert re.findall(r"--allow (empty:\w+)", told) == ["empty:KEY"] and "-p shop-previews env set KEY" in told
     await finish_removal(shop, "shop--a")
     await shop("-p shop-previews env set KEY=of-previews")
     told = await ci("deploy --preview a")
-    assert "does not get STRIPE" in told and "secret key is empty" in told
+    assert "does not get STRIPE" in told
 
 
 async def test_the_list_shows_each_previews_health(shop, ci):

@@ -64,11 +64,16 @@ def check_guard_gaps(desired: Desired, state: State, plan: Plan) -> Iterator[Fin
     running = {service["Spec"]["Name"]: service["Spec"] for service in state.all_services}
     everywhere = {name: spec for name, spec in (running | planned).items() if name not in plan.removed_services}
     own = {name: everywhere[name] for name in map(desired.to_full_name, desired.services) if name in everywhere}
+    yield from find_gaps(own, list(everywhere.values()), state)
+
+
+def find_gaps(own: dict[str, ServiceSpec], everywhere: list[ServiceSpec], state: State) -> Iterator[Finding]:
+    """Yield the gaps of a stack's services. Another stack's service may be their proxy, or define its middlewares."""
     routes = [route for name, spec in own.items() for route in _list_routes(name, labels_of(spec))]
-    yield from _check_inner_routes(routes, desired)
+    yield from _check_inner_routes(routes, state)
     yield from _check_other_names(routes)
-    definitions = {label: text for spec in everywhere.values() for label, text in _merge_labels(spec).items()}
-    relayed = _list_router_subnets(state) if any(map(_is_behind_routers, everywhere.values())) else []
+    definitions = {label: text for spec in everywhere for label, text in _merge_labels(spec).items()}
+    relayed = _list_router_subnets(state) if any(map(_is_behind_routers, everywhere)) else []
     for name, spec in own.items():
         variables = dict(entry.partition("=")[::2] for entry in container_of(spec).get("Env") or ())
         for guard in dict.fromkeys(list_proxy_guards(_merge_labels(spec), variables, definitions)):
@@ -112,11 +117,11 @@ def _describe_gap(route: _Route, guard: str, fact: str) -> Finding:
     return _ask(f"{route.service}:{label}", fact, remedy)
 
 
-def _check_inner_routes(routes: list[_Route], desired: Desired) -> Iterator[Finding]:
+def _check_inner_routes(routes: list[_Route], state: State) -> Iterator[Finding]:
     """A route below a guarded one takes its requests. A login service must be open, or nobody could sign in."""
     for inner in (it for it in routes if it.path):
         outer = _find_serving(routes, inner.host, inner.path.rpartition("/")[0])
-        if outer is None or (outer.service != inner.service and _asks(outer, inner.service, desired)):
+        if outer is None or (outer.service != inner.service and _asks(outer, inner.service, state)):
             continue
         for guard in _list_skipped(outer, inner):
             fact = (
@@ -126,11 +131,11 @@ def _check_inner_routes(routes: list[_Route], desired: Desired) -> Iterator[Find
             yield _describe_gap(inner, guard, fact)
 
 
-def _asks(route: _Route, service: str, desired: Desired) -> bool:
+def _asks(route: _Route, service: str, state: State) -> bool:
     """Return whether the service is the route's login service."""
     address = route.guards.get(_FORWARD_AUTH, "")
     named = address.split("://")[-1].partition("/")[0].partition(":")[0]
-    return service in (named, desired.to_full_name(named))
+    return service in (named, state.to_full_name(named))
 
 
 def _check_other_names(routes: list[_Route]) -> Iterator[Finding]:

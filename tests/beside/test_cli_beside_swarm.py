@@ -89,7 +89,6 @@ ACCEPTED: list[tuple[str, str, str]] = [
         r'\[0\]\.UpdateStatus\.(State|Message): real "(update )?completed" ours "rollback[ _]completed"$',
         "Swarm may complete the rollback of a service without tasks twice, and then calls it an update",
     ),
-    (r".*source=v,target=/v", r"(?s)err.*volume v is not managed", "a volume that is not managed gets a warning"),
     (r"inspect --type task", r"\.Runtime: only ours", "Swarm leaves the runtime out of tasks, not of services"),
 ]
 """Pattern of the line, pattern of the difference, and why it is accepted. See docs/reference/compatibility.md."""

@@ -123,6 +123,7 @@ def test_a_volume_is_shown_with_its_owner_and_a_failed_backup_on_the_first_scree
 
 @pytest.mark.ends_lab
 def test_a_drain_warns_about_unmanaged_data_and_the_first_screen_reports_it(page, host1):
+    host1.exec("swarmctl volume settings --default local")
     home = with_volume(host1, "cache")
     show(page, f"hosts/{home}")
     warning = f"would leave the data of volume seen-cache behind on {home}"

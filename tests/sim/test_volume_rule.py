@@ -61,6 +61,7 @@ async def test_several_copies_are_listed_and_the_user_chooses(world):
 
 @simulated
 async def test_the_label_adopts_without_a_restart_and_its_removal_releases_nothing(world):
+    await world.label_cluster({"swarm.volumes": "local"})
     host = await world.start("db", "data", label="")
     before = set(host.containers)
     await world.update("db", "data")
@@ -136,7 +137,8 @@ async def test_an_old_copy_expires(world):
 
 
 @simulated
-async def test_a_task_without_the_label_prefers_its_data_and_is_reported_when_it_leaves(world):
+async def test_a_task_without_the_default_prefers_its_data_and_is_reported_when_it_leaves(world):
+    await world.label_cluster({"swarm.volumes": "local"})
     world.unchecked.add("data")
     host = await world.start("db", "data", label="")
     service = await world.update("db", "data", label="", force=True)
@@ -250,6 +252,7 @@ async def test_a_task_still_waits_after_its_owner_was_removed_with_consent(world
 
 @simulated
 async def test_rebalancing_skips_a_service_that_follows_a_volume_without_the_label(world):
+    await world.label_cluster({"swarm.volumes": "local"})
     await world.start("db", "data")
     service = await world.update("db", "data", label="")
     assert "swarm volume move" in rebalance.why_not(service, world.live("db"), explicit=True)

@@ -20,7 +20,7 @@ from swarm_agent.access import previews, writes
 from swarm_agent.access.calls import require_stack
 from swarm_agent.access.ownership import Owners
 from swarm_agent.access.reads import DryRun
-from swarm_agent.manager.control import networks, routes, secrets, services, volume_rules
+from swarm_agent.manager.control import networks, routes, secrets, services, volume_defaults
 from swarm_agent.manager.control.lookup import find
 from swarm_agent.manager.orchestrator.tasks import new_task
 from swarm_agent.manager.previews import opening
@@ -144,7 +144,8 @@ def _try_as(grant: Grant | None, tx: Tx, change: Proposal, gossip_port: int) -> 
     if (spec := change.service) is not None and spec.labels.get(STACK) in grant.stacks:
         stored = DryRun(grant, tx).by_name(Service, spec.name)
         limits.check_spec(spec, stored and stored.spec)  # it bounds the time of the rules
-        wanted = replace(stored or Service(), spec=volume_rules.with_default(tx, spec, stored.spec if stored else None))
+        labelled = volume_defaults.with_default(tx, spec, stored.spec if stored else None)
+        wanted = replace(stored or Service(), spec=labelled)
         previews.check_write(tx, wanted, stored)  # no grant would help
         if missing := writes.missing_for(grant, Owners(tx), wanted, stored):
             raise writes.NotGranted(missing)

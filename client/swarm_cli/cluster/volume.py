@@ -73,14 +73,12 @@ def add_commands(commands: Commands) -> None:
     parser.add_argument("names", metavar="VOLUME", nargs="+", help="volumes that no service uses")
     add_yes(parser)
     parser = add_verb(actions, "release", release, "stop managing volumes, and keep their data")
-    parser.add_argument(
-        "names", metavar="VOLUME", nargs="+", help="volumes that no service with swarm.volumes=managed uses"
-    )
+    parser.add_argument("names", metavar="VOLUME", nargs="+", help="volumes that no service needs managed")
     parser = add_verb(actions, "settings", settings, "show or change the cluster's settings for volumes")
     parser.add_argument(
         "--default",
         choices=(MANAGED, LOCAL),
-        help="the kind of volumes for new services without the label swarm.volumes",
+        help="the kind of volumes for services without the label swarm.volumes",
     )
     parser.add_argument("--keep-old", metavar="DURATION", help="how long the source of a move keeps its copy")
     backup.add_commands(actions)
@@ -261,11 +259,11 @@ def _remove(client: Client, name: str, *, keep_data: bool) -> None:
 def settings(client: Client, console: Console, default: str | None, keep_old: str | None) -> None:
     """Show or change the cluster's settings for volumes.
 
-    With --default managed, a new service gets swarm.volumes=managed if it has one replica, or a volume for each slot.
+    A service gets swarm.volumes=managed if it has one replica, or a volume for each slot. --default local ends that.
     """
-    for label, value in ((KEEP_OLD, keep_old), (LABEL, "" if default == LOCAL else default)):
+    for label, value in ((KEEP_OLD, keep_old), (LABEL, default)):
         if value is not None:
             set_labels(client, {label: value})
     labels = read_labels(client)
-    console.print(f"default: {labels.get(LABEL, LOCAL)}")
+    console.print(f"default: {labels.get(LABEL, MANAGED)}")
     console.print(f"keep-old: {labels.get(KEEP_OLD, '7d')}")

@@ -7,6 +7,7 @@ import pytest
 from swarm_agent.manager.backups.health import assess_backups
 from swarm_agent.manager.backups.sets import list_partners
 from swarm_agent.manager.control import backup_plans, services
+from swarm_agent.manager.control.volume_defaults import with_default
 from swarm_agent.manager.orchestrator.tasks import new_task
 from swarm_agent.model.backup.backups import BackupState
 from swarm_agent.model.errors import InvalidArgument
@@ -86,7 +87,10 @@ def test_backups_from_an_older_release_go_on_with_a_warning_until_the_owner_take
 
 
 def test_a_borrower_does_not_bind_an_unmanaged_volume_to_one_host(world):
-    declare(world.tx, spec("blog_cache", stack="blog", Mounts=[volume("blog_local", "blog")]))
+    cache = spec("blog_cache", stack="blog", Mounts=[volume("blog_local", "blog")])
+    world.tx.create(Service(id="cache", spec=cache))  # without the default's label
+    borrower = spec("shop_app", stack="shop", Mounts=[volume("blog_local")])
+    assert "swarm.volumes" not in with_default(world.tx, borrower).labels
     assert "swarm.volumes to local" in world.refusal(shop(MANAGED, "blog_local"), "volume-ro=blog_local")
     assert world.refusal(shop({"swarm.volumes": "local"}, "blog_local"), "volume-ro=blog_local") == ""
 

@@ -44,7 +44,6 @@ DEFAULTS = (
 )
 NO_CA = "what is no certificate is refused; Swarm takes it for nothing"
 ACCEPTED = [
-    (r"POST /services/create", ".Warnings: only ours [\"volume v is not managed", "Swarm does not warn"),
     (r"POST (/v[\d.]+)?/services/create", ".Warnings: only ours null", "engines from 23 on show that there are none"),
     (r"GET (/v[\d.]+)?/swarm$", ".DefaultAddrPool", "20.10 shows the default pools as null, later engines by name"),
     (

@@ -45,7 +45,7 @@ from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
 from swarm_client.rules.job_labels import MANUAL, keep_waiting
 
-from . import backup_plans, capacity, labels, levels, routes, service_spec, volume_rules
+from . import backup_plans, capacity, labels, levels, routes, service_spec, volume_defaults, volume_rules
 from .dependencies import check_dependencies
 from .lookup import candidates, find
 from .normalize import normalize_service
@@ -63,7 +63,7 @@ def create_service(
     """Store a new service. `registry_auth` is the client's X-Registry-Auth header, passed on to the nodes that pull.
     Raises BadRequest, InvalidArgument, NotFound (network), AlreadyExists (name), FailedPrecondition (no ingress)."""
     spec = _resolve_networks(tx, spec)
-    spec = volume_rules.with_default(tx, normalize_service(spec, rng))
+    spec = volume_defaults.with_default(tx, normalize_service(spec, rng))
     limits.check_spec(spec)
     labels.check_service_names(tx, spec)
     service_spec.validate(spec)
@@ -75,6 +75,7 @@ def create_service(
     check_dependencies(tx, spec)
     routes.check_service(tx, spec, shares_routes=shares_routes)
     volume_rules.check_service(tx, spec)
+    volume_defaults.check_default(tx, spec)
     backup_plans.check_service(tx, spec)
     labels.check_service_levels(tx, spec)
     _check_ingress(tx, spec)
@@ -116,7 +117,7 @@ def update_service(
         raise BadRequest(f"unrecognized rollback option {rollback}")
     spec = _resolve_networks(tx, spec)
     service = find(tx, Service, term)
-    spec = volume_rules.with_default(tx, normalize_service(spec, rng), service.spec)
+    spec = volume_defaults.with_default(tx, normalize_service(spec, rng), service.spec)
     spec = _keep_job_waiting(tx, spec, service.spec)
     limits.check_spec(spec, service.spec)
     labels.check_service_names(tx, spec)
@@ -140,6 +141,8 @@ def update_service(
     else:
         if _is_forced(spec, service.spec):
             require_manual_runs(spec)
+        volume_defaults.check_default(tx, spec)
+        volume_rules.release_local_volumes(tx, spec, service.spec)
         is_unproven = update_state(service) in _UNFINISHED or _has_continued_in_vain(tx, service)
         changed = with_new_spec(service, spec, tx.now, keeps_previous=keeps_previous and is_unproven)
     previews.check_write(tx, changed, service)

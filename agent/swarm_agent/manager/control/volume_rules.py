@@ -11,9 +11,10 @@ from swarm_agent.manager.predicates import mode_of
 from swarm_agent.model.errors import FailedPrecondition, InvalidArgument, concerning, refusing
 from swarm_agent.model.levels import V0_5
 from swarm_agent.model.objects import Node
-from swarm_agent.model.service.extensions import read_duration
+from swarm_agent.model.service.extensions import follows_compose, read_duration
+from swarm_agent.model.service.runs import stack_in
 from swarm_agent.model.specs import ServiceSpec
-from swarm_agent.model.volume.kept_folders import covers, kept_mounts
+from swarm_agent.model.volume.kept_folders import covers, is_kept, kept_mounts
 from swarm_agent.model.volume.volume_labels import (
     ABANDON,
     KEEP_OLD,
@@ -22,42 +23,45 @@ from swarm_agent.model.volume.volume_labels import (
     MANAGED,
     REPLICATED,
     SHARED,
+    count_at_once,
     is_managed,
     is_per_slot,
+    list_common_mounts,
     local_mounts,
     name_of,
     says_replicated,
-    suits_default,
 )
-from swarm_agent.model.volume.volumes import Volume
+from swarm_agent.model.volume.volumes import Volume, VolumeState
+from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
 from swarm_client.rules.folders import SCRATCH, clean_path
 
 from . import levels
-
-
-def with_default(view: Reader, spec: ServiceSpec, old: ServiceSpec | None = None) -> ServiceSpec:
-    """The spec with the cluster's default label. An update keeps it, because the client's file does not have it."""
-    if LABEL in spec.labels or view.cluster_labels().get(LABEL) != MANAGED:
-        return spec
-    if old is None:
-        applies = suits_default(spec) and levels.current(view) >= V0_5
-    else:
-        applies = old.labels.get(LABEL) == MANAGED and bool(local_mounts(spec.task_template))
-    return replace(spec, labels={**spec.labels, LABEL: MANAGED}) if applies else spec
+from .volume_defaults import list_sharers
 
 
 def for_rollback(old: ServiceSpec, new: ServiceSpec) -> ServiceSpec:
+    """Return the old spec as one whose tasks can run on the volumes that the new one makes managed."""
+    if not is_managed(new.labels):
+        return old
+    old = _with_kept_folders(old, new)
+    sources = {mount.source for mount in local_mounts(new.task_template)}
+    if LABEL not in old.labels and any(mount.source in sources for mount in list_common_mounts(old)):
+        return replace(old, labels={**old.labels, LABEL: SHARED})  # or all its replicas but one would wait
+    return old
+
+
+def _with_kept_folders(old: ServiceSpec, new: ServiceSpec) -> ServiceSpec:
     """The old spec with the folders that the new one begins to keep. Their data leaves the anonymous volumes, so a
     rollback without these mounts would start on empty folders."""
     template, container = old.task_template, old.task_template.container_spec
     added = [mount for mount in kept_mounts(new.task_template) if not covers(template, mount.target)]
-    if not added or container is None or not is_managed(new.labels):
+    if not added or container is None:
         return old
     folders = {clean_path(mount.target) for mount in added}
     mounts = [*(mount for mount in container.mounts if clean_path(mount.target) not in folders), *added]
     template = replace(template, container_spec=replace(container, mounts=mounts))
-    is_alone = _at_once(old) <= 1 or all(it.read_only or is_per_slot(it) for it in local_mounts(template))
+    is_alone = not list_common_mounts(replace(old, task_template=template))
     labels = old.labels if is_managed(old.labels) else {**old.labels, LABEL: MANAGED if is_alone else SHARED}
     return replace(old, task_template=template, labels=labels)
 
@@ -75,7 +79,7 @@ def check_service(view: Reader, spec: ServiceSpec) -> None:
     if is_managed(spec.labels):
         levels.require(view, V0_5, "a managed volume")
         _check_names(spec)
-    if value != SHARED and _at_once(spec) > 1:
+    if value != SHARED and count_at_once(spec) > 1:
         _check_writers(view, spec)
     _check_replicated(spec)
 
@@ -107,23 +111,36 @@ def _check_names(spec: ServiceSpec) -> None:
             )
 
 
-def _at_once(spec: ServiceSpec) -> int:
-    """How many tasks of the service may run at once on one node."""
-    if spec.mode.replicated_job is not None:
-        job = spec.mode.replicated_job
-        return min(job.max_concurrent or 1, job.total_completions or job.max_concurrent or 1)
-    return (spec.mode.replicated.replicas or 0) if spec.mode.replicated is not None else 1
-
-
 def _check_writers(view: Reader, spec: ServiceSpec) -> None:
-    for mount in local_mounts(spec.task_template):
+    for mount in list_common_mounts(spec):
         name = name_of(mount, spec.name, 1)
-        has_owner = any(volume.node_id for volume in view.find(Volume, volume=name))
-        if not mount.read_only and not is_per_slot(mount) and (is_managed(spec.labels) or has_owner):
+        has_owner = any(volume.node_id and not _is_released(volume) for volume in view.find(Volume, volume=name))
+        is_asked = any(is_managed(user.labels) for user in (spec, *list_sharers(view, spec, name)))
+        if has_owner or is_asked:
             raise InvalidArgument(
-                f"{_at_once(spec)} tasks would write to the managed volume {name} at once, which destroys a database; "
-                f"put {{{{.Task.Slot}}}} in its name to give each its own, or label the service {LABEL}={SHARED}"
+                f"{count_at_once(spec)} tasks would write to the managed volume {name} at once, which destroys a "
+                f"database; put {{{{.Task.Slot}}}} in its name to give each its own, or label the service "
+                f"{LABEL}={SHARED}; for a volume on each host, as in Swarm, label all its services {LABEL}={LOCAL}"
             )
+
+
+def _is_released(volume: Volume) -> bool:
+    return volume.state is VolumeState.RELEASING
+
+
+def release_local_volumes(tx: Tx, spec: ServiceSpec, old: ServiceSpec) -> None:
+    """Stop managing the volumes of a service that gets the label LOCAL, if all their other users have it too. The data
+    stays. A Compose project keeps its volumes, because LOCAL gives its services a fixed host."""
+    if spec.labels.get(LABEL) != LOCAL or old.labels.get(LABEL) == LOCAL or follows_compose(spec.labels):
+        return
+    slots = range(1, max(count_at_once(old), 1) + 1)
+    mounts = [mount for mount in local_mounts(old.task_template) if not is_kept(mount)]
+    for name in sorted({name_of(mount, old.name, slot) for mount in mounts for slot in slots}):
+        for volume in tx.find(Volume, volume=name):
+            is_idle = volume.state is VolumeState.READY and volume.move is None
+            is_own = stack_in(volume.labels) == stack_in(spec.labels)
+            if is_idle and is_own and all(user.labels.get(LABEL) == LOCAL for user in list_sharers(tx, spec, name)):
+                tx.update(replace(volume, state=VolumeState.RELEASING, hold="", stranded=""))
 
 
 def check_cluster(labels: Mapping[str, str]) -> None:
@@ -141,6 +158,6 @@ def check_removal(view: Reader, node: Node) -> None:
     if names and node.spec.labels.get(LABEL) != ABANDON:
         raise FailedPrecondition(
             f"node {node.display_name} owns the managed volumes {levels.format_names(names)}",
-            remedy=f"move, recover or remove them with swarm volume, "
+            remedy=f"move or recover them with swarm volume, "
             f"or give up their data with: swarm docker node update --label-add {LABEL}={ABANDON} {node.id}",
         )

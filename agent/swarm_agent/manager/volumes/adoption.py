@@ -35,7 +35,7 @@ def decide(view: Tx, volume: Volume) -> Volume | None:
         return replace(volume, state=VolumeState.EXTERNAL, survey="", hold="")
     if not hosts and not found:
         return None
-    if len(hosts) == 1 and _is_newest(hosts[0], found):
+    if len(hosts) == 1 and is_newest(hosts[0], found):
         there = found.get(hosts[0])
         may_create = there is None and not node_is_lost(view.get(Node, hosts[0]))
         return with_new_data(view, volume, hosts[0], DataOrigin.CREATE if may_create else DataOrigin.ADOPT)
@@ -47,7 +47,7 @@ def _hosts_with(view: Reader, name: str, found: dict[str, Found]) -> list[str]:
     return sorted(using.union(node_id for node_id, it in found.items() if it.exists))
 
 
-def _is_newest(node_id: str, found: dict[str, Found]) -> bool:
+def is_newest(node_id: str, found: dict[str, Found]) -> bool:
     """Whether no marker tells of newer data. Markers outlive a record if the store was restored from a backup."""
     generations = {id_: it.marker.generation for id_, it in found.items() if it.marker is not None}
     return generations.get(node_id, 0) >= max(generations.values(), default=0)

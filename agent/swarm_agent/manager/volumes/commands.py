@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from msgspec.structs import replace
 
 from swarm_agent.manager.control.lookup import find_node
+from swarm_agent.manager.control.volume_defaults import takes_default
 from swarm_agent.manager.predicates import accepts_tasks, node_is_lost
 from swarm_agent.manager.scheduler.pins import why_closed
 from swarm_agent.model.errors import BadRequest, FailedPrecondition, NotFound
@@ -187,7 +188,9 @@ def remove(tx: Tx, name: str, *, keep_data: bool) -> None:
 
 
 def _check_unused(view: Reader, name: str, *, keep_data: bool) -> None:
-    users = [it for it in records.services_of(view, name) if not keep_data or is_managed(it.spec.labels)]
+    users = records.services_of(view, name)
+    if keep_data:  # the default would adopt the volume again
+        users = [user for user in users if is_managed(user.spec.labels) or takes_default(view, user.spec)]
     if users:
-        advice = "remove the label swarm.volumes first" if keep_data else "remove the service or its mount first"
+        advice = "set the label swarm.volumes=local first" if keep_data else "remove the service or its mount first"
         raise FailedPrecondition(f"volume {name} is used by {', '.join(it.spec.name for it in users)}; {advice}")

@@ -63,7 +63,7 @@ def _advise_without_backups(view: Reader, volume: Volume) -> str:
     ways = [f"start it without data with swarm volume adopt {name} HOST --empty --force"]
     if any(_copies(view, volume)):
         ways.insert(0, f"adopt one of its copies (see swarm volume inspect {name})")
-    if not services_of(view, name):
+    elif not services_of(view, name):
         ways.append(f"remove it with swarm volume rm {name}")
     return f"volume {name} was on the former node {volume.hostname}, and has no backups; {', or '.join(ways)}"
 

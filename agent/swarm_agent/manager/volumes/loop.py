@@ -14,9 +14,9 @@ from swarm_agent.manager.feeds import HostReports
 from swarm_agent.manager.reconcile.single_loop import SingleLoop
 from swarm_agent.model.base import encode_stored
 from swarm_agent.model.levels import V0_5
-from swarm_agent.model.objects import FeatureLevel, Node, Service, Task
+from swarm_agent.model.objects import Cluster, FeatureLevel, Node, Service, Task
 from swarm_agent.model.stack.previews import Preview
-from swarm_agent.model.volume.volume_labels import is_managed, local_mounts, mounts_of
+from swarm_agent.model.volume.volume_labels import LABEL, LOCAL, local_mounts, mounts_of
 from swarm_agent.model.volume.volume_messages import VolumeReport
 from swarm_agent.model.volume.volumes import HostVolumes, Volume
 from swarm_agent.store.store import Store
@@ -64,13 +64,13 @@ class VolumeLoop(SingleLoop):
         if kind is Task:
             task = new or old
             names = mounts_of(task)
-            view = self._store.view() if names else None
-            return view is not None and (is_managed(task.service_labels) or any(by_name(view, it) for it in names))
+            is_local = task.service_labels.get(LABEL) == LOCAL
+            return bool(names) and (not is_local or any(by_name(self._store.view(), name) for name in names))
         if kind is Service:
             return any(local_mounts(it.spec.task_template) for it in (old, new) if it is not None)
         if kind is Node:
             return old is None or new is None or (old.spec, old.status) != (new.spec, new.status)
-        return kind in (Volume, FeatureLevel, Preview)
+        return kind in (Volume, FeatureLevel, Preview, Cluster)
 
     async def reconcile(self) -> None:
         if levels.current(self._store.view()) < V0_5:

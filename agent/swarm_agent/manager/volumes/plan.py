@@ -26,7 +26,7 @@ from swarm_agent.model.volume.volumes import OldCopy, Volume, VolumeMove, Volume
 from swarm_agent.store.tx import Tx
 from swarm_client.rules.preview_names import read_stack
 
-from . import adoption, arrival, borrowers, commands, records, takeover
+from . import adoption, arrival, borrowers, commands, protection, records, takeover
 from .move import AbortMove, CommitMove, EnterPhase, MoveFacts, Side, next_step
 from .orders import copy_id_of, is_old_copy
 from .records import found_anywhere, found_on, holds, hostname, marker_of, report_of, with_new_data
@@ -63,12 +63,14 @@ class VolumePlan:
             if (preview := tx.get(Preview, read_stack(name))) is not None and not preview.is_seeded:
                 continue  # its tasks wait, and do not start on an empty volume
             known = records.by_name(tx, name)
-            labels = mount.volume_options.labels if mount.volume_options is not None else {}
-            labels = {key: text for key, text in labels.items() if "{{" not in text}
+            labels = _read_labels(mount)
             if known is None and self._has_room():
                 tx.create(Volume(id=new_id(self._rng), name=name, survey=new_id(self._rng), labels=labels))
             elif known is not None and STACK in labels and STACK not in known.labels and self._has_room():
                 self._change(known, labels={**known.labels, STACK: labels[STACK]})  # an import knows no stack
+        for used in protection.find_unprotected(tx, self._current):
+            if self._has_room():
+                self._adopt(used)
         for volume_id in [volume.id for volume in tx.all(Volume)]:
             # The step of an earlier volume may have changed this one.
             if (volume := tx.get(Volume, volume_id)) is not None and self._has_room():
@@ -114,6 +116,12 @@ class VolumePlan:
             self._drain(self._await_arrival(self._follow_owner(volume)))
 
     # --- volumes without an owner ------------------------------------------------------------------------------------
+
+    def _adopt(self, used: protection.VolumeInUse) -> None:
+        tx = self._tx
+        volume = tx.create(Volume(id=new_id(self._rng), name=used.name, labels=_read_labels(used.mount)))
+        tx.update(with_new_data(tx, volume, used.node_id, DataOrigin.ADOPT))
+        self.events.append(f"volume {used.name}: adopted on {hostname(tx, used.node_id)}, where it is in use")
 
     def _find_owner(self, volume: Volume) -> None:
         tx = self._tx
@@ -344,6 +352,11 @@ class VolumePlan:
             return read_duration(self._tx.cluster_labels()[KEEP_OLD])
         except (KeyError, ValueError):
             return KEEP_OLD_DEFAULT
+
+
+def _read_labels(mount: Mount) -> dict[str, str]:
+    labels = mount.volume_options.labels if mount.volume_options is not None else {}
+    return {key: text for key, text in labels.items() if "{{" not in text}
 
 
 def _awaits_record(task: Task) -> bool:

@@ -13,10 +13,18 @@ from msgspec.structs import replace
 from swarm_agent.manager.orchestrator.tasks import is_waiting, may_run_on
 from swarm_agent.manager.predicates import is_live, mode_of, occupies_node, still_stops
 from swarm_agent.model.objects import Node, Service, Task
-from swarm_agent.model.specs import ServiceSpec
 from swarm_agent.model.volume.kept_folders import covers
 from swarm_agent.model.volume.volume_api import DataWarning
-from swarm_agent.model.volume.volume_labels import LABEL, LOCAL, MANAGED, is_managed, local_mounts, mounts_of
+from swarm_agent.model.volume.volume_labels import (
+    LABEL,
+    LOCAL,
+    MANAGED,
+    count_at_once,
+    find_host_rule,
+    is_managed,
+    local_mounts,
+    mounts_of,
+)
 from swarm_agent.model.volume.volumes import Volume, VolumeState
 from swarm_agent.store.view import Reader
 from swarm_client.rules.folders import SCRATCH, is_scratch
@@ -124,7 +132,7 @@ def on_declaration(view: Reader, service: Service) -> list[str]:
     known = {mount.source for mount in local_mounts(old.task_template)} if old is not None else set()
     known.update(volume.name for volume in volumes)
     new = [mount.source for mount in mounts if not mount.read_only and mount.source not in known]
-    if new and _is_unprotected(service) and not _find_host_rule(spec) and not volumes:
+    if new and _is_unprotected(service) and not find_host_rule(spec) and not volumes and count_at_once(spec):
         texts.append(f"volume {new[0]} is not managed: on another node, the task starts without its data; {_ADVICE}")
     if not volumes and _is_unprotected(service):
         texts += _warn_of_lost_host_rule(service)
@@ -135,18 +143,11 @@ def on_declaration(view: Reader, service: Service) -> list[str]:
     return texts
 
 
-def _find_host_rule(spec: ServiceSpec) -> str:
-    """The constraint that ties the service to one host, or ""."""
-    placement = spec.task_template.placement
-    rules = placement.constraints if placement is not None else ()
-    return next((it for it in rules if "".join(it.split()).lower().startswith(("node.id==", "node.hostname=="))), "")
-
-
 def _warn_of_lost_host_rule(service: Service) -> list[str]:
     """A stack file does not have the constraint that an import has added, so its deployment removes it."""
-    rule = _find_host_rule(service.previous_spec) if service.previous_spec is not None else ""
+    rule = find_host_rule(service.previous_spec) if service.previous_spec is not None else ""
     written = [it.source for it in service.spec.task_template.container.mounts if it.source and not it.read_only]
-    if not rule or not written or _find_host_rule(service.spec):
+    if not rule or not written or find_host_rule(service.spec):
         return []
     return [
         f"service {service.spec.name} has lost the constraint {rule}; if only that host has the data in "

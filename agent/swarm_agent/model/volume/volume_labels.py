@@ -10,7 +10,7 @@ from swarm_agent.model.specs import Mount, ServiceSpec, TaskSpec
 from swarm_agent.model.times import SECOND
 
 LABEL = "swarm.volumes"
-"""On a service: MANAGED, SHARED or LOCAL. On the cluster: MANAGED gives the label to new services that `suits_default`.
+"""On a service: MANAGED, SHARED or LOCAL. On the cluster: LOCAL turns the default off (control/volume_defaults.py).
 On a node: ABANDON consents to its removal although it owns volumes."""
 
 MANAGED = "managed"
@@ -82,9 +82,35 @@ def mounts_of(task: Task) -> dict[str, Mount]:
     return {name: mount for mount in mounts if (name := name_of(mount, task.service_name, task.slot))}
 
 
-def suits_default(spec: ServiceSpec) -> bool:
-    """Whether a default makes the service's volumes managed: it has one replica, or a volume for each slot."""
-    mounts, mode = local_mounts(spec.task_template), spec.mode.replicated
-    if mode is None or not mounts or not all(name_of(mount, spec.name, 1) for mount in mounts):
+def count_at_once(spec: ServiceSpec) -> int:
+    """Return how many tasks of the service may run at once on one node."""
+    if spec.mode.replicated_job is not None:
+        job = spec.mode.replicated_job
+        return min(job.max_concurrent or 1, job.total_completions or job.max_concurrent or 1)
+    return (spec.mode.replicated.replicas or 0) if spec.mode.replicated is not None else 1
+
+
+def list_common_mounts(spec: ServiceSpec) -> list[Mount]:
+    """Return the mounts through which several tasks of the service would write to one volume."""
+    written = [mount for mount in local_mounts(spec.task_template) if not mount.read_only]
+    return [mount for mount in written if not is_per_slot(mount)] if count_at_once(spec) > 1 else []
+
+
+def may_follow_volumes(spec: ServiceSpec) -> bool:
+    """Return whether the service has replicas that could run with the label MANAGED."""
+    if spec.mode.replicated is None or spec.mode.replicated.replicas == 0:  # it may get several later
         return False
-    return mode.replicas in (None, 0, 1) or all(map(is_per_slot, mounts))
+    has_fixed_names = all(name_of(mount, spec.name, 1) for mount in local_mounts(spec.task_template))
+    return has_fixed_names and not list_common_mounts(spec)
+
+
+def suits_default(spec: ServiceSpec) -> bool:
+    """Whether a default makes the service's volumes managed: it writes to some, and each has one writing replica."""
+    return any(not mount.read_only for mount in local_mounts(spec.task_template)) and may_follow_volumes(spec)
+
+
+def find_host_rule(spec: ServiceSpec) -> str:
+    """Return the constraint that ties the service to one host, or ""."""
+    placement = spec.task_template.placement
+    rules = placement.constraints if placement is not None else ()
+    return next((it for it in rules if "".join(it.split()).lower().startswith(("node.id==", "node.hostname=="))), "")

@@ -51,7 +51,7 @@ SETTINGS = {
     "notify_after": Setting("swarm.notify.after"),
     "notify_name": Setting("swarm.notify.name"),
     "encryption": Setting("swarm.encryption", "bool", ("off", "on")),
-    "managed_volumes": Setting("swarm.volumes", "bool", ("", "managed")),
+    "managed_volumes": Setting("swarm.volumes", "bool", ("local", "managed")),
     "keep_moved_volumes": Setting("swarm.volumes.keep_old"),
 }
 SPEC = {

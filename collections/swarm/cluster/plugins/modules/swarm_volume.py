@@ -12,7 +12,7 @@ module: swarm_volume
 short_description: Move, adopt, recover, verify, release or remove a managed volume
 description:
   - Declares which node has a managed volume. It runs on a manager.
-  - A service with the label C(swarm.volumes=managed) creates its volumes, so declare the service first, or set
+  - A service creates its managed volumes, so declare the service first, or set
     O(adopt).
 version_added: 0.5.0
 extends_documentation_fragment:

@@ -159,5 +159,5 @@ def warn_of_unused_volumes(
 
 def describe_unused_volume(name: str, origin: str) -> Finding:
     """Return the warning about a volume that the cluster has made for a folder."""
-    remedy = f"To use it, declare a volume with that name. To delete it, run `swarm volume rm {name}`."
+    remedy = f"To use it, declare a volume with that name. `swarm volume export {name} FOLDER` fetches its files."
     return Finding(UNMOUNTED, name, f"volume {name} has the data of {origin}", remedy)

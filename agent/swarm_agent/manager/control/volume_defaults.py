@@ -1,0 +1,141 @@
+"""Decides whether a service without the label `swarm.volumes` gets managed volumes. Pure.
+
+Swarm starts such a service on any host, with whatever data is there. Here it gets the label when it is declared, if
+each of its volumes has one writer. manager/volumes/protection.py covers the services that already run.
+
+A managed volume binds all its users to one host. So the default yields to a service that says `local` and to another
+stack's volume. If a user of the volume cannot follow it, only the user knows what is right, and the cluster asks.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from msgspec.structs import replace
+
+from swarm_agent.access.ownership import Owners
+from swarm_agent.manager.predicates import mode_of, occupies_node
+from swarm_agent.model.errors import InvalidArgument, concerning
+from swarm_agent.model.levels import V0_5, V0_11
+from swarm_agent.model.objects import Task
+from swarm_agent.model.service.extensions import follows_compose
+from swarm_agent.model.service.runs import RUN_OF, stack_in
+from swarm_agent.model.specs import ServiceSpec
+from swarm_agent.model.volume.volume_labels import (
+    LABEL,
+    LOCAL,
+    MANAGED,
+    SHARED,
+    find_host_rule,
+    is_managed,
+    list_common_mounts,
+    local_mounts,
+    may_follow_volumes,
+    name_of,
+    suits_default,
+)
+from swarm_agent.model.volume.volumes import Volume
+from swarm_agent.store.view import Reader
+
+from . import levels
+
+
+def is_default_on(view: Reader) -> bool:
+    """Return whether the cluster manages volumes without being asked."""
+    setting = view.cluster_labels().get(LABEL)
+    return setting != LOCAL and levels.current(view) >= (V0_5 if setting == MANAGED else V0_11)
+
+
+def with_default(view: Reader, spec: ServiceSpec, old: ServiceSpec | None = None) -> ServiceSpec:
+    """Return the spec with the default label. An update keeps it, because the client's file does not have it."""
+    if not _leaves_choice(view, spec):
+        return spec
+    was_managed = old is not None and old.labels.get(LABEL) == MANAGED
+    if was_managed or takes_default(view, spec) or _joins_managed_service(view, spec):
+        return replace(spec, labels={**spec.labels, LABEL: MANAGED})
+    return spec
+
+
+def takes_default(view: Reader, spec: ServiceSpec) -> bool:
+    """Return whether the volumes of a service without the label can become managed now, with no task in the way."""
+    if not _asks_for_default(view, spec) or any(_find_conflicts(view, spec)):
+        return False
+    # After a scale-down, the surplus tasks still stop on other hosts.
+    return all(len(_list_nodes(view, name)) <= 1 for name in _list_unowned(view, spec))
+
+
+def check_default(view: Reader, spec: ServiceSpec) -> None:
+    """Raise InvalidArgument if another service keeps the default from this one, which could start without its data."""
+    if not _asks_for_default(view, spec) or find_host_rule(spec):
+        return
+    if conflict := next(_find_conflicts(view, spec), ""):
+        fact = f"{conflict}, so the volume cannot be managed, and {spec.name} could start elsewhere without its data"
+        advice = f"give it a constraint on node.hostname, or label it {LABEL}={LOCAL} if the data may be lost"
+        with concerning("Mounts"):
+            raise InvalidArgument(f"{fact}; {advice}")
+
+
+def list_sharers(view: Reader, spec: ServiceSpec, name: str) -> list[ServiceSpec]:
+    """Return the other services that mount the volume. One-off runs do not count."""
+    users = Owners(view).find_users(name)
+    return [user for user in users if user.name != spec.name and RUN_OF not in user.labels]
+
+
+def _leaves_choice(view: Reader, spec: ServiceSpec) -> bool:
+    """Return whether nobody has decided about the service's volumes. A deployment decides for a Compose project."""
+    if LABEL in spec.labels or not local_mounts(spec.task_template):
+        return False
+    return not follows_compose(spec.labels) and is_default_on(view)
+
+
+def _asks_for_default(view: Reader, spec: ServiceSpec) -> bool:
+    if not _leaves_choice(view, spec) or not suits_default(spec):
+        return False
+    return not any(_is_decided_by_others(view, spec, name) for name in _list_unowned(view, spec))
+
+
+def _is_decided_by_others(view: Reader, spec: ServiceSpec, name: str) -> bool:
+    """Return whether another service has chosen `local` for the volume, or the service's stack only borrows it."""
+    sharers = list_sharers(view, spec, name)
+    if any(is_managed(sharer.labels) for sharer in sharers):
+        return False
+    if any(sharer.labels.get(LABEL) == LOCAL for sharer in sharers):
+        return True
+    stack = stack_in(spec.labels)
+    if not stack:
+        return False
+    owner = Owners(view).volume(name)
+    return owner != stack and (bool(owner) or any(stack_in(sharer.labels) != stack for sharer in sharers))
+
+
+def _joins_managed_service(view: Reader, spec: ServiceSpec) -> bool:
+    """Return whether the service only mounts volumes that others are about to get managed. Without the label, its
+    tasks would not wait for the owner, and would create empty volumes elsewhere."""
+    names = _list_unowned(view, spec)
+    if not names or not may_follow_volumes(spec):
+        return False
+    return all(any(is_managed(sharer.labels) for sharer in list_sharers(view, spec, name)) for name in names)
+
+
+def _find_conflicts(view: Reader, spec: ServiceSpec) -> Iterator[str]:
+    """Yield how one owner for the service's volumes would stop the tasks of other services."""
+    for name in _list_unowned(view, spec):
+        for sharer in list_sharers(view, spec, name):
+            written = [name_of(mount, sharer.name, 1) for mount in list_common_mounts(sharer)]
+            if mode_of(sharer).is_per_node:
+                yield f"the global service {sharer.name} mounts volume {name} on each host"
+            elif name in written and sharer.labels.get(LABEL) != SHARED:
+                yield f"several tasks of {sharer.name} write to volume {name} without the label {LABEL}={SHARED}"
+            elif len(_list_nodes(view, name)) > 1:
+                yield f"service {sharer.name} also mounts volume {name}, which is in use on several hosts"
+
+
+def _list_unowned(view: Reader, spec: ServiceSpec) -> list[str]:
+    """Return the first slot's volumes that have no owner, and that no host defines with a driver or options."""
+    names = sorted({name_of(mount, spec.name, 1) for mount in local_mounts(spec.task_template)} - {""})
+    unowned = [name for name in names if not any(volume.node_id for volume in view.find(Volume, volume=name))]
+    return [name for name in unowned if not Owners(view).has_driver(name)]
+
+
+def _list_nodes(view: Reader, name: str) -> set[str]:
+    return {task.node_id for task in view.find(Task, volume=name) if occupies_node(task)}

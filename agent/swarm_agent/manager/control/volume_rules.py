@@ -76,16 +76,17 @@ def check_service(view: Reader, spec: ServiceSpec) -> None:
     for word in (word.strip() for word in spec.labels.get(SCRATCH, "all").split(",")):
         if word != "all" and not word.startswith("/"):
             raise InvalidArgument(f"label {SCRATCH}: {word!r} is neither all nor an absolute path in the container")
-    if is_managed(spec.labels):
+    if value != LOCAL:
         levels.require(view, V0_5, "a managed volume")
         _check_names(spec)
     if value != SHARED and count_at_once(spec) > 1:
         _check_writers(view, spec)
-    _check_replicated(spec)
+    if REPLICATED in spec.labels:
+        _check_replicated(spec)
 
 
 def _check_replicated(spec: ServiceSpec) -> None:
-    if spec.labels.get(REPLICATED, "false") not in ("true", "false"):
+    if spec.labels[REPLICATED] not in ("true", "false"):
         raise InvalidArgument(f"label {REPLICATED}: {spec.labels[REPLICATED]!r} is neither true nor false")
     has_own_volumes = is_managed(spec.labels) and any(map(is_per_slot, local_mounts(spec.task_template)))
     if says_replicated(spec.labels) and not has_own_volumes:

@@ -125,6 +125,8 @@ def drain_warnings(view: Reader, node_id: str) -> list[DataWarning]:
 def on_declaration(view: Reader, service: Service) -> list[str]:
     """The warnings for the client that has just created or updated the service."""
     spec, old = service.spec, service.previous_spec
+    if not spec.task_template.container.mounts and LABEL not in spec.labels:
+        return []
     mounts = local_mounts(spec.task_template)
     named = [by_name(view, name) for name in sorted(names_of(view, service))]
     volumes = [volume for volume in named if volume and volume.node_id]

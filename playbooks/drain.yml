@@ -1,5 +1,5 @@
 ---
-# Moves all tasks and their managed volumes off a node, and warns about data that stay.
+# Moves all tasks and their managed volumes off a node. It fails first if a service would stop or lose data.
 # The second command makes the node active again:
 #   ansible-playbook playbooks/drain.yml -e swarm_node=host2
 #   ansible-playbook playbooks/drain.yml -e swarm_node=host2 -e swarm_availability=active
@@ -32,7 +32,9 @@
             name: "{{ target_node.id }}"
             availability: "{{ swarm_availability }}"
             drop_writes: "{{ swarm_drop_writes }}"
+            accept: "{{ swarm_drain_accept }}"
             wait_timeout: "{{ swarm_drain_timeout | int }}"
+          register: drain_set
 
         # Other hosts may be down. `swarm host activate` does not wait for services, which may be broken for other reasons.
         - name: Check the cluster after the change
@@ -40,6 +42,7 @@
             nodes: "{{ [target_node.id] if swarm_availability == 'active' else [] }}"
             managers: false
             drained_slots: true
+            ignore_services: "{{ drain_set.stopped_services | default([]) }}"
             services: "{{ drain_checks_services | default(true) }}"
             wait_timeout: "{{ swarm_drain_timeout | int }}"
           when: not ansible_check_mode

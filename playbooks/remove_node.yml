@@ -58,6 +58,7 @@
             name: "{{ remove_name }}"
             availability: drain
             drop_writes: "{{ swarm_drop_writes }}"
+            accept: "{{ swarm_drain_accept }}"
             wait_timeout: "{{ swarm_drain_timeout | int }}"
           when: remove_found.nodes | rejectattr('Summary.state', 'eq', 'down') | length > 0
           register: remove_drained

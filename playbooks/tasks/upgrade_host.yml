@@ -25,6 +25,21 @@
   delegate_to: "{{ upgrade_asked }}"
   register: upgrade_before
 
+- name: Check that the node can be drained
+  swarm.cluster.swarm_node:
+    name: "{{ upgrade_node }}"
+    availability: drain
+    drop_writes: "{{ swarm_drop_writes }}"
+    accept: "{{ swarm_drain_accept }}"
+  delegate_to: "{{ upgrade_asked }}"
+  check_mode: true
+  changed_when: false
+  register: upgrade_drainable
+  when:
+    - swarm_upgrade_drain | bool
+    - (agent_run.actions | reject('match', 'installed the program') | list + upgrade_engine.actions | default([])) | length > 0
+    - upgrade_before.nodes[0].Spec.Availability == 'active'
+
 - name: Let the router's health address fail
   swarm.cluster.swarm_node:
     name: "{{ upgrade_node }}"
@@ -48,14 +63,12 @@
     name: "{{ upgrade_node }}"
     availability: drain
     drop_writes: "{{ swarm_drop_writes }}"
+    accept: "{{ swarm_drain_accept }}"
     labels: {swarm.cluster.upgrade: drained}
     wait_timeout: "{{ swarm_drain_timeout | int }}"
   delegate_to: "{{ upgrade_asked }}"
   register: upgrade_drained
-  when:
-    - swarm_upgrade_drain | bool
-    - (agent_run.actions | reject('match', 'installed the program') | list + upgrade_engine.actions | default([])) | length > 0
-    - upgrade_before.nodes[0].Spec.Availability == 'active'
+  when: upgrade_drainable is not skipped
 
 - name: Upgrade the engine
   swarm.cluster.swarm_engine:
@@ -74,9 +87,11 @@
     nodes: ["{{ upgrade_node }}"]
     routers: true
     drained_slots: true
-    ignore_services: "{{ swarm_upgrade_ignore_services }}"
+    ignore_services: "{{ upgrade_ignored + upgrade_drained.stopped_services | default([]) }}"
     wait_timeout: "{{ swarm_upgrade_timeout | int }}"
   delegate_to: "{{ upgrade_asked }}"
+  vars:
+    upgrade_ignored: "{{ swarm_upgrade_ignore_services.split(',') if swarm_upgrade_ignore_services is string else swarm_upgrade_ignore_services }}"
 
 - name: Make the node active again
   swarm.cluster.swarm_node:

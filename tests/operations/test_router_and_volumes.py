@@ -93,10 +93,10 @@ def test_volumes_move_with_the_playbooks_and_keep_their_node_in_the_cluster(lab,
     assert module(tmp_path, "swarm_volume", "--check", name="kept", node="host3").changed == {"host1": 1}
     assert module(tmp_path, "swarm_volume", name="kept", node="host2").changed == {"host1": 0}
 
-    create(first, "cache", "--constraint", "node.hostname==host2", "--mount", "source=loose,target=/d")
-    first.docker("service update --detach --constraint-rm node.hostname==host2 cache")
-    drained = play("playbooks/drain.yml", "-e", "swarm_node=host2")
-    assert "WARNING" in drained.stdout and "loose" in drained.stdout
+    create(first, "cache", "--constraint", "node.hostname==host2")
+    refused = play("playbooks/drain.yml", "-e", "swarm_node=host2", check=False)
+    assert refused.returncode and "cache stops" in said(refused) and running(first, "cache")
+    play("playbooks/drain.yml", "-e", "swarm_node=host2", "-e", "swarm_drain_accept=service")
     [task] = running(first, "db")
     assert task["node"] != "host2" and note(lab.host(task["node"]), "kept") == written
 

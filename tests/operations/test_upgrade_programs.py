@@ -81,7 +81,7 @@ def test_a_dry_run_names_the_duties_of_this_cluster_and_changes_nothing(lab, sit
         return containers(lab), agents, read_level(site.first)
 
     before = take_stock()
-    told = site.queue.type("swarm upgrade --cluster site --dry-run --drain")
+    told = site.queue.type("swarm upgrade --cluster site --dry-run --drain --accept data,service")
     checked = Checkout().play(site.notes.inventory, "playbooks/upgrade.yml", "--check")
     assert take_stock() == before
     for text in (told, " ".join(checked.stdout.split())):

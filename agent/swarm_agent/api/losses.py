@@ -3,6 +3,7 @@
 GET /swarm-agent/v1/losses[/NODE][?stack=NAME]   the loss of each host, or of one
 GET /swarm-agent/v1/joint-loss?nodes=A,B or ?all=1   the loss of these hosts at one time, or of all
 GET /swarm-agent/v1/absences/NODE[?names=0]      a reboot; without names for a client that only follows its progress
+GET /swarm-agent/v1/absences/NODE?drain=1        a drain; the answer has only findings
 """
 
 from __future__ import annotations
@@ -15,12 +16,13 @@ from functools import partial
 from swarm_agent.manager.control import levels
 from swarm_agent.manager.control.lookup import find, find_node
 from swarm_agent.manager.control.routes import routed
-from swarm_agent.manager.loss import absence
+from swarm_agent.manager.loss import absence, drain
 from swarm_agent.manager.loss.memory import Measured
 from swarm_agent.manager.loss.report import is_of, predict, predict_together
 from swarm_agent.manager.predicates import node_is_lost
 from swarm_agent.manager.routes import probe
 from swarm_agent.model.errors import BadRequest, FailedPrecondition
+from swarm_agent.model.host.reboots import Absence
 from swarm_agent.model.kinds import KINDS
 from swarm_agent.model.levels import V0_7
 from swarm_agent.model.objects import Node
@@ -79,10 +81,13 @@ def _running_node(view: Reader, term: str) -> Node:
 async def of_reboot(context: Context) -> Response:
     view = await context.store.read()
     node = find(view, Node, context.term)
+    objects = [one for kind in KINDS for one in view.all(kind)]
+    if context.request.flag("drain"):
+        findings = await run_blocking(partial(drain.predict, objects, time.time_ns(), node))
+        return json_response(Absence(findings=findings))
     levels.require(view, V0_7, "a planned reboot")
     with_names = context.request.query.get("names") != "0"
     names = {name for _service, wanted in routed(view) if with_names for name in wanted.hosts}
-    objects = [one for kind in KINDS for one in view.all(kind)]
     work = partial(absence.predict, objects, await _resolve(names), time.time_ns(), node)
     return json_response(await run_blocking(work))
 

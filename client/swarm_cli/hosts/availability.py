@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import argparse
 import contextlib
+import re
 import time
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
@@ -34,7 +35,7 @@ from .maintenance import listed_as, reach
 from .operation import Operation, chosen, operate, servers_of
 from .server import Server
 
-_SETTINGS = ("swarm_drain_timeout", "swarm_drop_writes", "swarm_router_notice")
+_SETTINGS = ("swarm_drain_timeout", "swarm_drop_writes", "swarm_drain_accept", "swarm_router_notice")
 _OLD_TIMEOUT, _ADDRESSES = "drain_timeout", ("swarm_cluster_address", "cluster_address")
 _TRUTH = {"true": True, "yes": True, "false": False, "no": False}
 _IN_FOREGROUND = "-oControlPersist=no"  # a tunnel watches its ssh, and inventories often set the opposite
@@ -43,11 +44,16 @@ _IN_FOREGROUND = "-oControlPersist=no"  # a tunnel watches its ssh, and inventor
 def drain(name: str, timeout: int | None, options: argparse.Namespace, output: Output) -> None:
     """Move a host's tasks and managed volumes to the other hosts, and wait until all services run.
 
+    The command stops before a drain that would have one of these effects, unless --accept lists it:
+
+      service  a service stops, because no other host can run it
+      data     a task starts without its data in an unmanaged volume, an anonymous volume or a host's folder
+
     The host gets no new tasks until `swarm host activate`.
     """
     with operate(chosen(options), output, f"draining {name}") as operation:
-        drop_writes = options.drop_writes or None
-        name, shown = _set(operation, name, "drain", swarm_drain_timeout=timeout, swarm_drop_writes=drop_writes)
+        consent = {"swarm_drop_writes": options.drop_writes or None, "swarm_drain_accept": options.accept}
+        name, shown = _set(operation, name, "drain", swarm_drain_timeout=timeout, **consent)
     command = f"swarm --cluster {options.cluster}" if options.cluster else "swarm"
     output.heading(f"{shown} is drained. To undo it, run: {command} host activate {name}")
 
@@ -69,13 +75,14 @@ class Settings:
     timeout: int
     drop_writes: bool
     notice: int
+    accept: frozenset[str]
 
 
 class NeedsPlaybook(Exception):
     """Nothing has changed yet. The message says why."""
 
 
-def _set(operation: Operation, name: str, wanted: str, **flags: int | None) -> tuple[str, str]:
+def _set(operation: Operation, name: str, wanted: str, **flags: object) -> tuple[str, str]:
     """Returns the host's name, and that with its node's if they differ. `flags` replace variables of the inventory,
     unless they are None."""
     hosts = operation.describe(*_SETTINGS, _OLD_TIMEOUT, *_ADDRESSES)
@@ -97,7 +104,7 @@ def _set(operation: Operation, name: str, wanted: str, **flags: int | None) -> t
     return name, shown
 
 
-def settings_of(hosts: Mapping[str, Described], flags: Mapping[str, int | None]) -> Settings:
+def settings_of(hosts: Mapping[str, Described], flags: Mapping[str, object]) -> Settings:
     """The settings on which these hosts agree, with their longest notice. Raises NeedsPlaybook, which converts,
     refuses or warns."""
     given = {name: str(value) for name, value in flags.items() if value is not None}
@@ -110,13 +117,23 @@ def settings_of(hosts: Mapping[str, Described], flags: Mapping[str, int | None])
         try:
             timeout = int(texts.get("swarm_drain_timeout", texts.get(_OLD_TIMEOUT, 300)))
             drop_writes = _TRUTH[texts.get("swarm_drop_writes", "false").lower()]
-            found.add(Settings(timeout, drop_writes, int(texts.get("swarm_router_notice", 0))))
+            accept = _parse_costs(texts.get("swarm_drain_accept", ""))
+            found.add(Settings(timeout, drop_writes, int(texts.get("swarm_router_notice", 0)), accept))
         except (KeyError, ValueError):
             raise NeedsPlaybook(f"{host} has an unusual value in one of {', '.join(_SETTINGS)}") from None
-    for field, name in (("timeout", "swarm_drain_timeout"), ("drop_writes", "swarm_drop_writes")):
+    agreed = {"timeout": "swarm_drain_timeout", "drop_writes": "swarm_drop_writes", "accept": "swarm_drain_accept"}
+    for field, name in agreed.items():
         if len({getattr(it, field) for it in found}) > 1:
             raise NeedsPlaybook(f"the hosts differ in {name}, so the first manager that answers decides")
     return max(found, key=lambda it: it.notice)
+
+
+def _parse_costs(text: str) -> frozenset[str]:
+    """Parse a list as Python prints it, or words with commas. Raises ValueError."""
+    costs = frozenset(re.findall(r"[^][,'\s]+", text))
+    if not costs.issubset(availability.COSTS):
+        raise ValueError(text)
+    return costs
 
 
 @contextlib.contextmanager
@@ -166,20 +183,20 @@ def _own_id(operation: Operation, server: Server) -> str:
 
 def _change(operation: Operation, access: Access, name: str, node_id: str, wanted: str, settings: Settings) -> str:
     """Returns the node's hostname. In a command, that may mean another host of the inventory than `name`."""
-    client, warnings = access.client, list[str]()
+    client, warnings, stopped = access.client, list[str](), list[str]()
     node = inspect_node(client, node_id)
     hostname = node_summary(node)["hostname"] or node_id
     restarting = availability.list_restarting_volumes(client, node, wanted)
     with _step(operation, "Set the availability", warnings):
         if wanted == "drain":
-            availability.check_drain(client, node, settings.drop_writes, warnings)
+            stopped = availability.check_drain(client, node, settings.drop_writes, settings.accept, warnings)
         update_node(client, node_id, lambda spec: {**spec, "Availability": wanted})
     # Other hosts may be down. An activation does not wait for services, which may be broken for other reasons.
     is_drain = wanted == "drain"
     checks = {"nodes": [] if is_drain else [node_id], "managers": False, "services": is_drain, "drained_slots": True}
 
     def is_healthy() -> tuple[bool, list[str]]:
-        _count, problems = readiness.check_health(client, checks)
+        _count, problems = readiness.check_health(client, {**checks, "ignore_services": stopped})
         return not problems, problems
 
     advice = f"\n{hostname} is active, and gets tasks as soon as it is ready."

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import argparse
+from functools import partial
 from pathlib import Path
 
 from swarm_cli.arguments import Commands, add_allow_mix, add_drop_writes, add_format, add_group, add_verb, positive
 from swarm_cli.questions import add_yes
 from swarm_client.operations.absence import COSTS
+from swarm_client.operations.availability import COSTS as DRAIN_COSTS
 from swarm_client.rules import backup_choice
 
 from . import availability, joining, listing, maintenance, rebooting, recovering, remembered, replacing, restoring
@@ -35,6 +37,7 @@ def add_commands(commands: Commands) -> None:
     )
     _add_ignore_service(upgrade)
     add_drop_writes(upgrade)
+    _add_drain_accept(upgrade)
     _add_timeout(upgrade)
 
     _add_recover(_with_playbook(add_verb(commands, "recover", recovering.recover, "recover from a lost quorum")))
@@ -88,6 +91,7 @@ def _add_host_verbs(verbs: Commands) -> None:
     add_yes(remove)
     for verb in (drain, remove):
         add_drop_writes(verb)
+        _add_drain_accept(verb)
     for verb in (drain, activate, remove):
         verb.add_argument(
             "name", metavar="HOST", help="the host's name, its address in the inventory, or its node's id"
@@ -113,7 +117,7 @@ def _add_reboot(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--all", dest="every", action="store_true", help="reboot all hosts of the inventory")
     parser.add_argument("--if-needed", action="store_true", help="skip the hosts whose updates need no reboot")
     accept = f"accept these effects of a host's downtime (comma-separated): {', '.join(COSTS)}"
-    parser.add_argument("--accept", action="extend", type=_costs, metavar="COST", help=accept)
+    parser.add_argument("--accept", action="extend", type=partial(_costs, COSTS), metavar="COST", help=accept)
     _add_ignore_service(parser)
     parser.add_argument("--dry-run", action="store_true", help="show the effects of each reboot, and change nothing")
     add_drop_writes(parser)
@@ -138,10 +142,15 @@ def _add_recover(parser: argparse.ArgumentParser) -> None:
     backup.add_argument("--keys-file", type=Path, metavar="FILE", help="file with the credentials for S3 or SFTP")
 
 
-def _costs(text: str) -> list[str]:
+def _add_drain_accept(parser: argparse.ArgumentParser) -> None:
+    summary = f"accept these effects of a drain (comma-separated): {', '.join(DRAIN_COSTS)}"
+    parser.add_argument("--accept", action="extend", type=partial(_costs, DRAIN_COSTS), metavar="COST", help=summary)
+
+
+def _costs(known: tuple[str, ...], text: str) -> list[str]:
     costs = text.split(",")
-    if unknown := [cost for cost in costs if cost not in COSTS]:
-        raise argparse.ArgumentTypeError(f"{unknown[0]!r} is not one of {', '.join(COSTS)}")
+    if unknown := [cost for cost in costs if cost not in known]:
+        raise argparse.ArgumentTypeError(f"{unknown[0]!r} is not one of {', '.join(known)}")
     return costs
 
 

@@ -32,6 +32,7 @@ def remove(name: str, abandon_volumes: bool, timeout: int | None, options: argpa
             swarm_node=node,
             swarm_abandon_volumes=abandon_volumes,
             swarm_drop_writes=options.drop_writes or None,
+            swarm_drain_accept=options.accept,
             swarm_drain_timeout=timeout,
         )
         [target] = (facts["target_node"] for facts in report.facts.values() if "target_node" in facts)
@@ -82,6 +83,7 @@ def upgrade(
             swarm_upgrade_since=since,
             swarm_upgrade_drain=drain or None,
             swarm_drop_writes=options.drop_writes or None,
+            swarm_drain_accept=options.accept,
             swarm_upgrade_engine_version=engine,
             swarm_upgrade_ignore_services=ignore_service,
             swarm_upgrade_timeout=timeout,

@@ -50,6 +50,7 @@
     role: "{{ 'manager' if inventory_hostname in groups['managers'] else 'worker' }}"
     availability: "{{ swarm_cluster_node_availability | default(omit, true) }}"
     drop_writes: "{{ swarm_drop_writes }}"
+    accept: "{{ swarm_drain_accept }}"
     router: "{{ swarm_router }}"
     labels: "{{ swarm_cluster_node_labels | default({}, true) }}"
     labels_state: "{{ 'exact' if swarm_exact | bool else 'merge' }}"

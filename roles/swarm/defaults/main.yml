@@ -86,6 +86,7 @@ swarm_replacement: ""
 swarm_abandon_volumes: false
 swarm_allow_mix: false
 swarm_drop_writes: false
+swarm_drain_accept: []
 swarm_reboot_hosts: []
 swarm_reboot_if_needed: false
 swarm_reboot_accept: []

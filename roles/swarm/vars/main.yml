@@ -294,6 +294,13 @@ swarm_variables:
     description: Whether a drain may drop the files that tasks have written to their own copies of a project's folder.
     type: bool
     default: false
+  swarm_drain_accept:
+    description: >-
+      The effects of a drain that you accept, also in a removal or an upgrade. With C(service), a service may stop. With
+      C(data), a task may start without its data.
+    type: list
+    elements: str
+    default: []
 
   # upgrade.yml
   swarm_reboot_hosts:

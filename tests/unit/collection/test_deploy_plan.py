@@ -12,7 +12,6 @@ from swarm_client.deploy.plan.planning import check_label_levels, make_plan
 from swarm_client.deploy.progress import READY, WORKING, Status
 from swarm_client.deploy.rollout.rolling import list_unmet_dependencies
 from swarm_client.deploy.state import Image, State
-from swarm_client.operations.availability import list_pinned_guests
 from tests.support.findings import refusals_of
 
 from .test_stack_volumes import translated, using
@@ -197,10 +196,3 @@ def test_a_service_follows_an_external_managed_volume_unless_that_would_restart_
 def test_the_plan_shows_that_a_mount_is_read_only():
     plan = planned({"a": {"volumes": ["outside:/n:ro"]}})
     assert "volume outside:/n:ro" in plan.services["a"].after["mounts"]
-
-
-def test_a_drain_names_a_service_that_cannot_follow_a_shared_volume():
-    services = deployed({"fixed": on("host1"), "free": {}}).all_services
-    [warning] = list_pinned_guests([{"Name": "data", "Services": ["s_fixed", "s_free"]}], services)
-    assert warning.startswith("s_fixed ") and "host1" in warning and "volume data" in warning
-    assert list_pinned_guests([{"Name": "data", "Services": ["s_fixed"]}], services) == []

@@ -13,12 +13,15 @@ import pytest
 from ansible.parsing.vault import VaultLib, VaultSecret
 from msgspec.structs import replace
 
-from swarm_agent.model.objects import Node
+from swarm_agent.model.levels import V0_10, V0_11
+from swarm_agent.model.objects import FeatureLevel, Node
+from swarm_agent.model.specs import Placement
 from swarm_cli.hosts import availability, described, inventory
 from swarm_cli.hosts.operation import Operation, operate
 from swarm_cli.main import main
 from swarm_cli.output import Output
 from swarm_client.api.errors import ClientError
+from swarm_client.operations import absence
 from swarm_client.operations import availability as guards
 from swarm_client.resources.routes import ROUTER_LABEL
 from swarm_client.transport import clusters
@@ -26,6 +29,7 @@ from swarm_client.transport.endpoint import Endpoint
 from swarm_client.transport.manager import connect_manager
 from swarm_client.transport.target import Target
 from tests.unit.api.kit import make_node
+from tests.unit.status import kit
 
 SECOND, THIRD = "node00000000000000000000b", "node00000000000000000000c"
 HOSTS = """
@@ -114,6 +118,49 @@ async def test_written_files_are_dropped_only_with_consent(user, monkeypatch, fl
     assert "add --drop-writes" in await user.run("drain second", 1)
     assert await user.drained() == []
     assert "warning: web has written /site/a" in await user.run(f"drain second {flag}", variables=variables)
+
+
+@pytest.fixture(params=[V0_10, V0_11])
+async def pinned(request, user, upgraded, monkeypatch):
+    """The service db runs on second, and may run only there. No engine answers, and no loop stops the task."""
+    service, task = kit.running("db", SECOND)
+    template = replace(task.spec, placement=Placement(constraints=["node.hostname==second"]))
+
+    def fill(tx):
+        tx.update(replace(tx.get(FeatureLevel, FeatureLevel.ID), level=request.param))
+        tx.create(replace(service, spec=replace(service.spec, task_template=template)))
+        tx.create(replace(task, spec=template))
+
+    await upgraded.store.update(fill)
+    monkeypatch.setattr(guards, "await_drain", lambda _access, _node, _name: [])
+
+
+@pytest.mark.parametrize(("flag", "variables"), [("--accept service", ""), ("", "swarm_drain_accept: [service]")])
+async def test_a_pinned_service_stops_only_with_consent(user, pinned, flag, variables):
+    for line in ("drain second", "drain second --accept data --drop-writes"):
+        assert re.search(r"(?s)db stops.*only on second.*--accept (data,)?service", await user.run(line, 1))
+    assert await user.drained() == []
+    assert "db stops" in await user.run(f"drain second {flag}", variables=variables)
+    assert (await user.drained(), user.plays) == (["second"], [])
+
+
+@pytest.mark.parametrize("check", [True, False])
+async def test_the_module_needs_the_same_consent(user, pinned, module, check):
+    drain = {"name": "second", "availability": "drain", "wait": False, "check": check}
+    refused = await module("swarm_node", **drain)
+    assert refused["failed"] and "swarm_drain_accept=service" in refused["msg"] and await user.drained() == []
+    assert (await module("swarm_node", **drain, accept=["service"]))["stopped_services"] == ["db"]
+
+
+async def test_an_anonymous_volume_is_lost_only_with_consent(user, pinned, monkeypatch):
+    monkeypatch.setattr(absence, "list_anonymous_folders", lambda _client, _service, _task: ["/data"])
+    assert re.search(r"(?s)/data.*--accept data,service", await user.run("drain second --accept service", 1))
+    await user.run("drain second --accept data,service")
+
+
+async def test_a_service_that_was_accepted_to_stop_does_not_fail_the_drain(user, module):
+    await module("swarm_service", name="web", image="web", wait=False)
+    await user.run("drain second --timeout 1 --accept service")
 
 
 @pytest.mark.parametrize(("flag", "variables"), [("", "drain_timeout: 1"), ("--timeout 1", "swarm_drain_timeout: 500")])

@@ -113,6 +113,13 @@ def simulate_reboot(tables: Tables, node: Node, now: int) -> LossSimulation:
     return LossSimulation([node], now, tables.view(), tx, sum(map(_votes, managers)), len(managers), replacements)
 
 
+def simulate_eviction(tables: Tables, tx: Tx, node: Node, now: int) -> LossSimulation:
+    """Replace the tasks of a node that `tx` has drained. It stays up, so the managers keep their quorum."""
+    new = _replace(tx, [node.id], now)
+    managers = len(tx.find(Node, manages="yes"))
+    return LossSimulation([node], now, tables.view(), tx, managers, managers, _run(tx, new, now) if new else {})
+
+
 def _run(tx: Tx, new: list[str], now: int) -> dict[str, list[Task]]:
     """Schedule and start the tasks with these ids. Returns them by service id."""
     _schedule(tx, now)

@@ -43,7 +43,7 @@ options:
   availability:
     description:
       - V(active) accepts new tasks. V(pause) keeps existing tasks but accepts no new ones. V(drain) moves tasks to
-        other nodes, with their managed volumes. The module warns about the data that a drain leaves behind.
+        other nodes, with their managed volumes. See O(accept).
     type: str
     choices: [active, pause, drain]
   router:
@@ -115,6 +115,16 @@ options:
     type: bool
     default: false
     version_added: 0.7.0
+  accept:
+    description:
+      - The effects of a drain that you accept. Otherwise the module fails before the drain, and names the services.
+      - With V(service), a service may stop because no other host can run it. With V(data), a task may start without
+        its data in an unmanaged volume, an anonymous volume or a folder of the host.
+    type: list
+    elements: str
+    choices: [data, service]
+    default: []
+    version_added: 0.11.0
   abandon_volumes:
     description:
       - With O(state=absent) or O(state=left), consent to removing a node that owns managed volumes. Their data stay on
@@ -182,6 +192,13 @@ node:
   type: dict
   returned: always
   sample: {id: 8q2s1c4k0w8m3v7t5x9z2b4n6, hostname: host2, role: worker, availability: drain, state: ready, labels: {}}
+stopped_services:
+  description: With V(service) in O(accept), the services that have no task after the drain.
+  type: list
+  elements: str
+  returned: if O(state=present) or O(state=absent)
+  sample: [shop_db]
+  version_added: 0.11.0
 actions:
   description: One message for each change. In check mode, the changes that would be made.
   type: list
@@ -258,6 +275,7 @@ class NodeState(LocalNode):
     def __init__(self, module):
         super().__init__(module)
         self.name = module.params["name"]
+        self.stopped = []
 
     def find(self):
         """The node's object, None when there is none."""
@@ -319,7 +337,7 @@ class NodeState(LocalNode):
         """Return the node's final state. After joining or leaving, return only what the host itself knows."""
         if self.params["state"] in ("present", "absent"):
             node = self.find()
-            return {"node": node_summary(node) if node else {}}
+            return {"node": node_summary(node) if node else {}, "stopped_services": self.stopped}
         swarm = self.swarm()
         known = {"id": swarm.get("NodeID") or "", "address": swarm.get("NodeAddr") or "", "state": self.state(swarm)}
         return {"node": known if known["id"] else {}}
@@ -362,7 +380,8 @@ class NodeState(LocalNode):
         if node and change.after.get("role") == "worker":
             self._guard(node)
         if node and self.params["availability"] == "drain":
-            availability.check_drain(self.client, node, self.params["drop_writes"], self.warnings)
+            drop_writes, accepted = self.params["drop_writes"], self.params["accept"]
+            self.stopped = availability.check_drain(self.client, node, drop_writes, accepted, self.warnings)
         if ROUTER_LABEL in set(spec.get("Labels") or ()) - set(change.wanted.get("Labels") or ()):
             self.warnings += warn_of_removed_router(self.client, node_summary(node)["hostname"])
         for key, value in change.after.items():
@@ -427,6 +446,7 @@ def main():
             "router": {"type": "bool"},
             "abandon_volumes": {"type": "bool", "default": False},
             "drop_writes": {"type": "bool", "default": False},
+            "accept": {"type": "list", "elements": "str", "choices": list(availability.COSTS), "default": []},
             "force": {"type": "bool", "default": False},
             "wait": {"type": "bool", "default": True},
             "wait_timeout": {"type": "int", "default": 120},

@@ -53,10 +53,14 @@ def explain_refusal(host: str, findings: list[LossFinding], accepted: Collection
     costs = [one for one in findings if one["Severity"] == "bad" and one["Kind"] not in accepted]
     if not costs:
         return ""
-    lines = [f"- {one['Text']}" + (f". To avoid that, {one['Remedy']}" if one["Remedy"] else "") for one in costs]
     kinds = [kind for kind in COSTS if kind in {*accepted, *(one["Kind"] for one in costs)}]
     advice = f"To accept that, add {Action.ACCEPT_COSTS(*kinds)}"
-    return "\n".join([f"A reboot of {host} has effects that you have not accepted:", *lines, advice])
+    return "\n".join([f"A reboot of {host} has effects that you have not accepted:", *map(format_cost, costs), advice])
+
+
+def format_cost(cost: LossFinding) -> str:
+    """Return a finding as an item of a list."""
+    return f"- {cost['Text']}" + (f". To avoid that, {cost['Remedy']}" if cost["Remedy"] else "")
 
 
 def find_lost_folders(client: Client, node_id: str) -> Iterator[LossFinding]:

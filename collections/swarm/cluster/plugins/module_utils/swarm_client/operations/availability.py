@@ -2,18 +2,24 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection, Iterator
+
 from ..api.client import Client
 from ..api.errors import ClientError
 from ..api.objects import list_services, list_tasks
-from ..api.parts import hostname_of, node_state_of
+from ..api.parts import hostname_of, node_state_of, runs_as_job
 from ..api.reading import Access
-from ..api.schema import Node, Service, Task, VolumeInfo
+from ..api.schema import Absence, DataWarning, LossFinding, Node, Task
 from ..deploy.data.folder_reading import describe_drain_losses
 from ..deploy.data.storage import read_fixed_host
 from ..resources import volumes
 from ..resources.kills import KillWatch
+from ..resources.volumes import read_feature_level
+from ..rules import levels
 from ..rules.remedies import Action
+from .absence import find_lost_folders, format_cost
 
+COSTS = ("data", "service")
 RUNNING = ("assigned", "accepted", "preparing", "ready", "starting", "running")
 
 
@@ -24,31 +30,62 @@ def list_restarting_volumes(client: Client, node: Node, wanted: str) -> list[str
     return [volume["Name"] for volume in volumes.list_owned_volumes(client, node["ID"])]
 
 
-def check_drain(client: Client, node: Node, drop_writes: bool, warnings: list[str]) -> None:
-    """Add to `warnings` what a drain leaves behind. Raises ClientError if it would drop files without consent."""
+def check_drain(
+    client: Client, node: Node, drop_writes: bool, accepted: Collection[str], warnings: list[str]
+) -> list[str]:
+    """Add to `warnings` what a drain leaves behind, and return the services that it stops with consent.
+
+    Raises ClientError if it would stop a service, or lose data or files, without consent."""
     moving = [volume for volume in volumes.list_owned_volumes(client, node["ID"]) if volume["Services"]]
     warnings += [volume["MoveWarning"] for volume in moving if volume.get("MoveWarning")]
-    warnings += list_pinned_guests(moving, list_services(client)) if moving else []
-    warnings += volumes.list_drain_warnings(client, node["ID"])
+    left: list[DataWarning] = client.find("/swarm-agent/v1/volume-warnings", node=node["ID"]) or []
+    warnings += [it["Text"] for it in left if it.get("Backups")]
+    stopped = _list_stopped_services(client) if "service" in accepted else []  # a second run finds them so
     if node["Spec"].get("Availability") == "drain" or node["Status"]["State"] != "ready":
-        return
+        return stopped
+    costs = [*_predict_costs(client, node, left), *find_lost_folders(client, node["ID"])]
     losses = describe_drain_losses(client, node["ID"])
+    refusal = _explain_costs(hostname_of(node) or node["ID"], costs, accepted)
     if losses and not drop_writes:
-        advice = f"To drain without them, {Action.DROP_WRITES()}."
-        raise ClientError("\n".join([*losses, advice]))
-    warnings += losses
+        refusal += [*losses, f"To drain without them, {Action.DROP_WRITES()}."]
+    if refusal:
+        raise ClientError("\n".join(refusal))
+    warnings += [cost["Text"] for cost in costs] + losses
+    return sorted({*stopped, *(cost["Name"] for cost in costs if cost["Kind"] == "service")})
 
 
-def list_pinned_guests(moving: list[VolumeInfo], services: list[Service]) -> list[str]:
-    """Return a warning for each service that has a fixed host, while other users of its volume can move."""
-    hosts = {service["Spec"]["Name"]: read_fixed_host(service["Spec"]) for service in services}
-    return [
-        f"{name} is pinned to {hosts[name]}, so it cannot follow volume {volume['Name']}. Deploy its stack again "
-        f"after the move, or remove its constraint."
-        for volume in moving
-        if not all(map(hosts.get, volume["Services"]))
-        for name in filter(hosts.get, volume["Services"])
-    ]
+def _list_stopped_services(client: Client) -> list[str]:
+    statuses = {it["Spec"]["Name"]: it.get("ServiceStatus") or {} for it in list_services(client, status=True)}
+    return [name for name, status in statuses.items() if status.get("DesiredTasks") and not status.get("RunningTasks")]
+
+
+def _predict_costs(client: Client, node: Node, left: list[DataWarning]) -> Iterator[LossFinding]:
+    """Yield what the leader's scheduler predicts. `swarm upgrade --drain` meets leaders that cannot predict a drain, so
+    the pinned services and the unmanaged volumes count there."""
+    if read_feature_level(client) >= levels.SAFE_DEFAULTS:
+        answer: Absence = client.get(f"/swarm-agent/v1/absences/{node['ID']}", drain=1)
+        yield from answer["Findings"]
+        return
+    tasks = list_tasks(client, filters={"node": {node["ID"]: True}})
+    running = {task.get("ServiceID") for task in tasks if task["Status"]["State"] == "running"}
+    specs = [it["Spec"] for it in list_services(client) if it["ID"] in running and not runs_as_job(it["Spec"])]
+    pinned = [spec["Name"] for spec in specs if read_fixed_host(spec)]
+    for name in pinned:
+        text = f"{name} stops, because it can run only on {hostname_of(node)}"
+        yield {"Kind": "service", "Name": name, "Severity": "bad", "Text": text, "Remedy": ""}
+    for warning in left:
+        if not (warning.get("Backups") or warning.get("Folder") or warning["Service"] in pinned):
+            yield {"Kind": "data", "Name": warning["Service"], "Severity": "bad", "Text": warning["Text"], "Remedy": ""}
+
+
+def _explain_costs(host: str, costs: list[LossFinding], accepted: Collection[str]) -> list[str]:
+    """Return the lines of a refusal; none if the user has accepted all costs."""
+    refused = [cost for cost in costs if cost["Severity"] == "bad" and cost["Kind"] not in accepted]
+    if not refused:
+        return []
+    kinds = ",".join(sorted({*accepted, *(cost["Kind"] for cost in refused)}))
+    heading = f"A drain of {host} has effects that you have not accepted:"
+    return [heading, *map(format_cost, refused), f"To accept that, {Action.ACCEPT_DRAIN(kinds)}."]
 
 
 def await_drain(access: Access, node: Node, name: str) -> list[str]:

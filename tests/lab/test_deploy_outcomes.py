@@ -30,11 +30,13 @@ def manager(lab):
 
 
 @pytest.fixture
-def project(manager, tmp_path):
-    """`project(name, services, …)` writes a compose file."""
+def project(manager, tmp_path_factory):
+    """`project(name, services, …)` writes a compose file. A name has one folder, because its stack remembers that."""
+    home = tmp_path_factory.getbasetemp() / "outcomes"
+    shutil.rmtree(home, ignore_errors=True)
 
     def write(name, services, **more):
-        found = deploying.Project(manager, tmp_path / name)
+        found = deploying.Project(manager, home / name)
         found.write("compose.yaml", json.dumps({"services": services, **more}))
         return found
 

@@ -108,6 +108,11 @@ def find_project(options: argparse.Namespace) -> tuple[str, str]:
         raise ComposeError(f"{error}\nOr name the stack with --project-name.") from None
 
 
+def is_named(options: argparse.Namespace) -> bool:
+    """Return whether an option or a variable names the stack, instead of the folder or the files."""
+    return bool(_request(options, Findings()).name)
+
+
 def service_names(options: argparse.Namespace) -> list[str]:
     """The services that the files declare themselves."""
     return read_outline(_request(options, Findings()))[1]

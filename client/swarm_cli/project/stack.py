@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import argparse
 import time
 from collections.abc import Iterable, Iterator, Sequence
 from datetime import datetime
@@ -16,6 +17,7 @@ from swarm_client.api.schema import Node, Service, Task
 from swarm_client.deploy.data.anonymous_volumes import list_anonymous_folders
 from swarm_client.deploy.data.writes import WRITES
 from swarm_client.deploy.desired import RUN_STACK
+from swarm_client.project.inputs import identify_checkout
 from swarm_client.project.origin import read_checkout
 from swarm_client.resources import repositories
 from swarm_client.resources.history import read_history
@@ -24,7 +26,7 @@ from swarm_client.resources.volumes import read_feature_level
 from swarm_client.rules import levels
 from swarm_client.rules.findings import Finding
 
-from .files import find_stack
+from .files import find_stack, is_named
 
 
 class Stack:
@@ -38,14 +40,18 @@ class Stack:
         if self.manager.uses_key:
             caller.require_stack(self.client, self.name)
         if folder:
-            self._require_own(folder)
+            self._require_own(folder, session.options)
 
-    def _require_own(self, folder: str) -> None:
+    def _require_own(self, folder: str, options: argparse.Namespace) -> None:
         """The files of another project may give the same name."""
         entries = read_history(self.client, self.name, read_feature_level(self.client))
-        if not repositories.is_known(repositories.read_last_source(entries)):
-            return
-        if mismatch := repositories.describe_mismatch(self.name, read_checkout(folder), entries):
+        mismatch = ""
+        if repositories.is_known(repositories.read_last_source(entries)):
+            mismatch = repositories.describe_mismatch(self.name, read_checkout(folder), entries)
+        elif repositories.is_stranger(identify_checkout(folder), entries):
+            is_meant = options.preview or self.manager.uses_key or is_named(options)
+            mismatch = "" if is_meant else repositories.describe_stranger(self.name, entries)
+        if mismatch:
             raise ClientError(f"{mismatch}. If you mean that stack, name it with --project-name.")
 
     def __str__(self) -> str:

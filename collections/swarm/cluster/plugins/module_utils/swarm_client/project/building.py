@@ -109,6 +109,7 @@ class Building:
             local_platform=self._engine.read_platform,
             expect_build=self._probe_early,
             uses_key=uses_key,
+            origin=replace(options.origin, is_named=options.origin.is_named or uses_key),
         )
         return self._options
 

@@ -43,7 +43,7 @@ def read_origin(project: Project, builds: Iterable[Build]) -> Origin:
     has_files = any(isinstance(source, str) for source in project.request.sources)
     origin = read_checkout(folder) if has_files else Origin()  # an inline definition has only the shell's folder
     files = [_format_path(path, folder) for path in (*project.compose_files, *project.env_files)]
-    origin = replace(origin, user=identify_user(), files=files)
+    origin = replace(origin, user=identify_user(), files=files, is_named=bool(project.request.name))
     tree = _WorkTree(folder) if origin.ancestors else None
     if not project.request.stack_file:
         inputs = describe_inputs(project, tree.is_tracked if tree else None)

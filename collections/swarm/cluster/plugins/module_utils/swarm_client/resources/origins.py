@@ -62,6 +62,7 @@ class Origin(Revision):
     nearby: Sequence[str] = ()  # the files that another deployment may have used as compose files
     converted: Sequence[str] = ()  # the deployed files that have other line ends than in git
     private_paths: Sequence[str] = ()  # for a preview: what git lacks of its folders, and of its contexts' env files
+    is_named: bool = False  # the caller or an access key names the stack, and not only the folder or the files
     git_error: str = ""  # why git cannot read a repository that is there
     remotes: Sequence[str] = ()
     ancestors: Sequence[str] = ()  # the commit itself comes first

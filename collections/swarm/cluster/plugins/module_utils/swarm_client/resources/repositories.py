@@ -1,6 +1,7 @@
 """Checks whether a project is the one that a stack was deployed from. No I/O.
 
 Projects that began as clones of one template share their roots, so commits alone decide only if a remote is missing.
+A project outside of git has only its *checkouts*: the folders, each of one user on one machine, that have deployed it.
 """
 
 from __future__ import annotations
@@ -8,6 +9,7 @@ from __future__ import annotations
 import re
 from typing import TypeGuard
 
+from .inputs import PIPELINE
 from .origins import Entry, Origin, Source
 
 _URL = re.compile(r"[a-z+]+://(?:[^/]*@)?(?P<host>[^/]*?)(?::\d*)?/(?P<path>[^?#]*).*")
@@ -74,6 +76,33 @@ def describe_mismatch(stack: str, origin: Origin, entries: list[Entry]) -> str:
     if error := origin.git_error:
         return f"stack {stack} was deployed from {theirs}, but these files may come from elsewhere, because {error}"
     return f"stack {stack} was deployed from {theirs}, but these files come from {ours}"
+
+
+def find_last_deployment(entries: list[Entry]) -> Entry | None:
+    """Return the last entry that names its checkout, if the stack is from outside of git."""
+    if is_known(read_last_source(entries)):
+        return None
+    return next((entry for entry in reversed(entries) if entry.inputs.checkouts), None)
+
+
+def is_stranger(checkout: str, entries: list[Entry]) -> bool:
+    """Return whether the stack is from outside of git, and only other checkouts have deployed it.
+
+    A pipeline has no lasting folder, so it is no stranger."""
+    is_recorded = any(checkout in entry.inputs.checkouts for entry in entries)
+    return find_last_deployment(entries) is not None and checkout != PIPELINE and not is_recorded
+
+
+def is_new_checkout(origin: Origin, entries: list[Entry]) -> bool:
+    """Return whether nothing but the name of the folder, or a name in its files, links the origin to the stack."""
+    return not origin.is_named and any(is_stranger(checkout, entries) for checkout in origin.inputs.checkouts)
+
+
+def describe_stranger(stack: str, entries: list[Entry]) -> str:
+    """Return why a stack from outside of git may belong to another project."""
+    last = find_last_deployment(entries)
+    by = f" by {last.user}" if last and last.user else ""
+    return f"stack {stack} was deployed{by} from another folder, which is not in git and may hold another project"
 
 
 def find_unknown_commit(origin: Origin, entries: list[Entry]) -> str:

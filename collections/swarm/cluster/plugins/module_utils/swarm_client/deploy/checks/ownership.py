@@ -9,6 +9,7 @@ from ...api.answers import Json
 from ...api.parts import labels_of
 from ...api.schema import KeptService, Mount, Service
 from ...resources import repositories, volumes
+from ...resources.inputs import PIPELINE
 from ...resources.origins import Origin
 from ...resources.stack import NAMESPACE
 from ...rules.findings import Finding, Kind, Severity
@@ -34,9 +35,10 @@ def check_project(desired: Desired, state: State, origin: Origin) -> Iterator[Fi
     name, error = desired.name, origin.git_error
     if mismatch := repositories.describe_mismatch(name, origin, state.history):
         fact = f"{mismatch}. These files take over the stack's services and data."
-        if not repositories.is_known(repositories.choose_next_source(origin, state.history)):
-            fact += " The stack then accepts files from anywhere."
         yield Finding(PROJECT, name, fact, "" if error else "Give this project another name.")
+    elif _is_namesake(desired, state, origin):
+        fact = f"{repositories.describe_stranger(name, state.history)}. These files take over its services and data."
+        yield Finding(PROJECT, name, fact, "If this is another project, give it another name.")
     elif error:
         warning = f"the history will lack the repository and the commit, because {error}"
         yield Finding(PROJECT, name, warning).to_warning()
@@ -44,6 +46,22 @@ def check_project(desired: Desired, state: State, origin: Origin) -> Iterator[Fi
         fact = f"stack {name} was deployed from commit {commit}, which these files do not descend from"
         remedy = "If it is another project's stack, give this project another name."
         yield Finding(PROJECT, name, fact, remedy, Severity.WARNING)
+
+
+def _is_namesake(desired: Desired, state: State, origin: Origin) -> bool:
+    """Return whether the stack is from outside of git, and these files may be another project's.
+
+    The folders of pipelines and of Ansible's controllers change. So where the stack is named, and in a pipeline,
+    one service in common shows the same project."""
+    last = repositories.find_last_deployment(state.history)
+    if last is None or origin.source is None or not origin.inputs:
+        return False
+    if repositories.is_new_checkout(origin, state.history):
+        return True
+    [checkout] = origin.inputs.checkouts
+    is_same_folder = checkout != PIPELINE and checkout == last.inputs.checkouts[-1]
+    deployed = {state.to_short_name(name) for name in (*state.services, *state.departed)}
+    return not is_same_folder and not desired.named and bool(deployed) and deployed.isdisjoint(desired.services)
 
 
 def check_objects(desired: Desired, state: State, uses_key: bool = False) -> Iterator[Finding]:

@@ -25,6 +25,7 @@ def describe_origin(deployment: Deployment, release: Release) -> tuple[Origin, b
     source = repositories.choose_next_source(origin, state.history)
     is_news = source != repositories.read_last_source(state.history) or ancestry.is_new_commit(origin, state)
     inputs, has_new_inputs = machine.record_inputs(deployment.desired, state, origin, release.plan)
+    has_new_inputs = has_new_inputs or repositories.is_new_checkout(origin, state.history)
     is_news = has_new_inputs or (is_news and state.level >= levels.REPOSITORIES)
     return replace(origin, source=source, inputs=inputs), is_news
 

@@ -47,7 +47,8 @@ async def join(node: Lifecycle, request: JoinRequest) -> None:
         where = await address_change.resolve(request, node.engine, node.port, remote=remote)
         uses = await host_uses(node.engine, where.advertise, where.data_path)
         lacking = await asyncio.to_thread(wireguard.available)
-        admitting = request_admission(remote, request.join_token, availability, socket.gethostname(), uses, lacking)
+        token, hostname = request.join_token, socket.gethostname()
+        admitting = request_admission(remote, token, availability, hostname, uses, lacking, where.data_path)
         joining = node.joining = asyncio.create_task(_join(node, admitting, where), name="join")
         try:
             async with asyncio.timeout(READY_TIMEOUT):

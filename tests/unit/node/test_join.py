@@ -13,8 +13,11 @@ import pytest
 from swarm_agent.identity.certificates import CertificateStore
 from swarm_agent.identity.keys import NodeKeys
 from swarm_agent.identity.state import StateFolder
+from swarm_agent.manager.control import levels
 from swarm_agent.model.errors import BadRequest, ClusterError, Unavailable
+from swarm_agent.model.levels import CURRENT
 from swarm_agent.model.objects import Cluster, JoinTokens, Node
+from swarm_agent.model.report.host_use import MEMBER, HostUse
 from swarm_agent.model.specs import CAConfig, SwarmSpec
 from swarm_agent.pki import authority, tls, tokens
 from swarm_agent.pki.authority import Authority, Identity
@@ -99,6 +102,17 @@ async def test_a_worker_token_admits_a_worker(manager):
 async def test_a_manager_token_admits_a_manager(manager):
     _, found = await request_admission(manager.address, manager.cluster.join_tokens.manager, "active", "host7")
     assert found.identity.role == authority.identity_of_pem(found.cert).role == "manager"
+
+
+async def test_only_a_public_data_path_needs_encryption(manager):
+    public, token = "93.184.216.34", manager.cluster.join_tokens.worker
+    uses = [HostUse(MEMBER, public), HostUse(MEMBER, "10.1.1.2")]
+    await manager.store.update(lambda tx: levels.raise_to(tx, CURRENT))
+    await request_admission(manager.address, token, "active", "first")
+    with pytest.raises(ClusterError, match=f"needs encryption.*{public}"):
+        await request_admission(manager.address, token, "active", "public", uses, data_path=public)
+    await request_admission(manager.address, token, "active", "private", uses, data_path="10.1.1.2")
+    assert {node.description.hostname for node in manager.store.view().all(Node)} == {"first", "private"}
 
 
 async def test_a_wrong_secret_is_refused_with_swarms_text_and_leaves_no_node(manager):

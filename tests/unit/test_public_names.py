@@ -16,6 +16,7 @@ from tests.unit.node.whole_node import hosts, init_request
 __all__ = ["hosts"]
 
 RELEASED = {line for path in names.HERE.glob("*.txt") for line in path.read_text().splitlines()}
+NEVER_REPORTED = {"finding rerun"}  # warnings whose cause is gone; no option could name them
 KINDS = {
     names.variables: {"variable"},
     names.playbooks: {"playbook", "role", "tag"},
@@ -41,7 +42,7 @@ def test_every_kind_of_name_has_a_test():
 
 @pytest.mark.parametrize("reader", KINDS, ids=lambda reader: reader.__name__)
 def test_no_name_has_disappeared(reader):
-    assert sorted(released(*KINDS[reader]) - set(reader(names.ROOT))) == []
+    assert sorted(released(*KINDS[reader]) - set(reader(names.ROOT)) - NEVER_REPORTED) == []
 
 
 def test_the_agent_still_answers_every_route():

@@ -11,11 +11,14 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.err
 
 from swarm_agent.manager.control import levels
 from swarm_agent.model.levels import V0_10, LevelReport
+from swarm_agent.model.objects import Service, Task, TaskStatus
+from swarm_agent.model.states import TaskState
 from swarm_agent.node.introspection import Introspection
 from tests.unit.api.kit import make_node
 
 from .test_history import shop  # noqa: F401
 from .test_other_machines import team  # noqa: F401
+from .test_shared_tags import stack  # noqa: F401
 
 QUICK = {"wait": False, "resolve_image": "never"}
 ROUTE = {"swarm.http.host": "shop.test", "swarm.http.port": "80"}
@@ -39,6 +42,11 @@ PROJECTS = {
         ["SECRET_KEY of shop_api"],
         {"api": {"image": "a", "environment": {"SECRET_KEY": "", "NOTE": ""}}},
         {"api": {"image": "a", "environment": {"SECRET_KEY": "set", "NOTE": ""}}},
+    ),
+    "unowned_private_files": (
+        ["key of shop_api"],
+        {"api": {"image": "a", "secrets": [{"source": "key", "uid": "auto"}]}},
+        {"api": {"image": "a", "user": "70", "secrets": [{"source": "key", "uid": "auto"}]}},
     ),
     "whole_releases": (["shop"], {"api": {"image": "a"}}, {}),
     "probed_routes": (
@@ -65,7 +73,15 @@ PROJECTS = {
 """For a duty: its names, the further services of a project that it concerns, and those of one that it does not."""
 BELOW = {**ROUTE, "swarm.http.path": "/app", "swarm.http.strip_path": "true", "swarm.http.routes.a.path": "/app/a"}
 LOGIN = {"swarm.cluster.registry_login": "0:0"}
+PROJECT = {"labels": {"swarm.task.compose": "true"}}
+COPY = {"type": "content", "source": "a", "target": "/a"}
 DECLARED = {
+    "unshared_folders": (
+        ["x"],
+        "swarm_service",
+        {**PROJECT, "replicas": 2, "mounts": [COPY]},
+        {**PROJECT, "replicas": 2, "mounts": [{**COPY, "readonly": True}]},
+    ),
     "hub_logins": (["x"], "swarm_service", {"labels": LOGIN}, {"labels": LOGIN, "image": "registry.test/a"}),
     "kept_options": (["privileged of x"], "swarm_service", {"privileged": True}, {}),
     "routes_below_stripped": (
@@ -164,6 +180,39 @@ async def test_seeded_previews_are_named_until_somebody_decides(shop, find, monk
     assert await find("open_previews") == ["shop--old"]  # still not isolated
 
 
+async def add_task(shop, name, **status):  # noqa: F811
+    service = shop.door.store.view().by_name(Service, f"shop_{name}")
+    task = Task(id=name, service_id=service.id, spec=service.spec.task_template, status=TaskStatus(**status))
+    await shop.door.store.update(lambda tx: tx.create(task))
+
+
+async def test_a_service_without_restart_is_named_once_it_has_exited(shop, find):  # noqa: F811
+    await shop.deploy(1, {"worker": {"image": "a"}, "cron": {"image": "a", "restart": "always"}})
+    for name in ("worker", "cron"):
+        await add_task(shop, name, state=TaskState.COMPLETE)
+    assert await find("repeated_services") == ["shop_worker"]
+
+
+async def test_a_start_error_that_quotes_arguments_is_named(shop, find):  # noqa: F811
+    await shop.deploy(1, {"api": {"image": "a"}})
+    for name, command in (("api", "server --auth x"), ("web", "server …")):
+        await add_task(shop, name, state=TaskState.FAILED, err=f'exec: "{command}": executable file not found')
+    assert await find("quoted_commands") == ["shop_api"]
+
+
+async def test_a_tag_with_two_digests_is_named(stack, find):  # noqa: F811
+    await stack.split()
+    assert await find("split_tags") == ["app:1 of shop"]
+
+
+async def test_an_env_file_is_named_only_inside_a_mounted_folder(upgraded, module, find):
+    await module("swarm_config", name="env", data="A=1")
+    configs = [{"config_name": "env", "filename": "/www/.env"}]
+    for name, mounts in (("site", [{"type": "tmpfs", "target": "/www"}]), ("app", [])):
+        await module("swarm_service", name=name, image="a", configs=configs, mounts=mounts, **PROJECT, **QUICK)
+    assert await find("secrets_in_folders") == ["/www/.env of site"]
+
+
 async def test_only_an_offsite_copy_in_a_bucket_is_named(upgraded, find, monkeypatch):
     lookup, status = Client.find, {"Repository": "sftp:backups.test:/a"}
     monkeypatch.setattr(Client, "find", lambda *call: status if call[1].endswith("/offsite") else lookup(*call))
@@ -215,6 +264,11 @@ PLAIN_COPY = container({}, name="/copy", image="db:2")
 POOLS = {"DefaultAddressPools": [{"Base": "10.9.0.0/16"}]}
 LOGGED = "Jan 02 10:00:00 one python3[81]: ansible-swarm.cluster.{} Invoked with {} socket=/run/swarm-agent/docker.sock"
 HOSTS = {
+    "unlimited_logs": (
+        ["shop_db"],
+        {"engine": Engine({}, [TASK], {"HostConfig": {"LogConfig": {"Type": "json-file", "Config": {"tag": "a"}}}})},
+        {"engine": Engine({}, [TASK], {"HostConfig": {"LogConfig": {"Type": "json-file", "Config": {"max-size": "1m"}}}})},
+    ),
     "missing_build_tools": (["one"], {"tools": ["rsync", "git"]}, {"tools": ["tar", "gzip", "git", "buildx"]}),
     "address_pools": (
         ["one"],

@@ -5,6 +5,7 @@
 
 from __future__ import annotations
 
+import re
 from collections import Counter
 from collections.abc import Iterator
 from functools import cached_property
@@ -12,21 +13,33 @@ from functools import cached_property
 from .duties import AFTER, BEFORE, DutyTable
 from .swarm_client.api.client import Client
 from .swarm_client.api.levels import PATH as LEVEL_PATH
-from .swarm_client.api.objects import list_blobs, list_nodes, list_services
-from .swarm_client.api.parts import container_of, image_of, labels_of, ports_of, replicas_of, restart_policy_of
-from .swarm_client.api.schema import ServiceSpec
+from .swarm_client.api.objects import list_blobs, list_nodes, list_services, list_tasks
+from .swarm_client.api.parts import (
+    container_of,
+    file_name_of,
+    image_of,
+    labels_of,
+    ports_of,
+    replicas_of,
+    restart_policy_of,
+)
+from .swarm_client.api.schema import ServiceSpec, Task
 from .swarm_client.deploy.checks.machine import find_untracked_override
 from .swarm_client.deploy.data.stores import is_database
 from .swarm_client.deploy.desired import COMPOSE_LABEL, DEPENDS_ON, parse_environment
+from .swarm_client.deploy.progress import ends_only_by_success, runs_once
 from .swarm_client.deploy.state import list_mounts
 from .swarm_client.deploy.traffic.loopback import find_open_ports
 from .swarm_client.operations import offsite
 from .swarm_client.resources import blobs, history
 from .swarm_client.resources.previews import list_lacking, list_setups
 from .swarm_client.resources.registry_logins import HUB, LOGIN_LABEL, parse_registry
+from .swarm_client.resources.service_values import image_name
+from .swarm_client.resources.stack import IMAGE_LABEL
 from .swarm_client.resources.stack_variables import list_variables
 from .swarm_client.resources.volumes import read_feature_level
 from .swarm_client.rules import job_labels, levels, programs
+from .swarm_client.rules.file_owners import READER
 from .swarm_client.rules.folders import is_inside
 from .swarm_client.rules.preview_names import HOST_LABEL, SET_SUFFIX
 from .swarm_client.rules.route_labels import group_by_route
@@ -52,6 +65,10 @@ class Cluster:
     @cached_property
     def services(self) -> list[ServiceSpec]:
         return [service["Spec"] for service in list_services(self.client)]
+
+    @cached_property
+    def tasks(self) -> list[Task]:
+        return list_tasks(self.client)
 
     @cached_property
     def project_services(self) -> list[ServiceSpec]:
@@ -141,6 +158,93 @@ def find_open_previews(cluster: Cluster) -> Iterator[str]:
         for preview in setup["Previews"]:
             if preview["Seed"] and not preview["IsRemoved"] and list_lacking(setup["Settings"], preview):
                 yield preview["Stack"]
+
+
+@DUTIES.add(
+    "0.11",
+    BEFORE,
+    "This service has no `restart`, and has exited with code 0. After the upgrade it stays stopped at its next such "
+    "exit, as under Compose. If it must keep running, write `restart: always` and deploy.",
+)
+def find_repeated_services(cluster: Cluster) -> Iterator[str]:
+    complete = {task["ServiceID"] for task in cluster.tasks if task["Status"]["State"] == "complete"}
+    for service in list_services(cluster.client):
+        if service["ID"] in complete and ends_only_by_success(service):
+            yield service["Spec"]["Name"]
+
+
+@DUTIES.add(
+    "0.11",
+    AFTER,
+    "The services of this stack run several builds of this tag. A deployment that adds a service with that tag, or "
+    "moves it by `pull_policy`, is refused until you run `swarm deploy --pull` once.",
+)
+def find_split_tags(cluster: Cluster) -> Iterator[str]:
+    builds: dict[str, set[str]] = {}
+    for spec in cluster.project_services:
+        image = image_of(spec)
+        is_pinned_tag = "@" in image and "@" not in labels_of(spec).get(IMAGE_LABEL, "")
+        if is_pinned_tag and not runs_once({"Spec": spec}):
+            builds.setdefault(f"{image_name(image)} of {_stack_of(spec)}", set()).add(image)
+    yield from (name for name, images in builds.items() if len(images) > 1)
+
+
+@DUTIES.add(
+    "0.11",
+    AFTER,
+    "A start error of this service has quoted its command, which viewers and the receivers of notifications could "
+    "read. If the command has a password, change that password.",
+)
+def find_quoted_commands(cluster: Cluster) -> Iterator[str]:
+    names = {service["ID"]: service["Spec"]["Name"] for service in list_services(cluster.client)}
+    for task in (it for it in cluster.tasks if it["ServiceID"] in names):
+        quoted = re.search(r'exec: "(.*?)": ', task["Status"].get("Err", ""))
+        if quoted and re.search("[ =:]", quoted[1]) and not quoted[1].endswith("…"):
+            yield names[task["ServiceID"]]
+
+
+@DUTIES.add(
+    "0.11",
+    BEFORE,
+    "If the cluster cannot tell which account of the image reads this private file, only root can read it from the "
+    "next start of a task. If `swarm exec SERVICE ls -l FILE` shows that all may read it, set `user`, or give the "
+    "file to its reader with chown, and deploy.",
+)
+def find_unowned_private_files(cluster: Cluster) -> Iterator[str]:
+    for spec in cluster.services:
+        container = container_of(spec)
+        if container.get("User", "").partition(":")[0] in ("", "0", "root"):
+            references = [*(container.get("Secrets") or ()), *(container.get("Configs") or ())]
+            files = [file for it in references if (file := it.get("File"))]
+            yield from (f"{file['Name']} of {spec['Name']}" for file in files if file["UID"] == READER)
+
+
+@DUTIES.add(
+    "0.11",
+    AFTER,
+    "Each replica of this service has its own copy of a writable folder. The next deployment asks before they share "
+    "it on one host. If they only read it, add :ro.",
+)
+def find_unshared_folders(cluster: Cluster) -> Iterator[str]:
+    for spec in (it for it in cluster.project_services if (replicas_of(it) or 1) > 1):
+        has_writable_copy = any(it.get("Type") == "content" and not it.get("ReadOnly") for it in list_mounts(spec))
+        if has_writable_copy and "swarm.volumes.content" not in labels_of(spec):
+            yield spec["Name"]
+
+
+@DUTIES.add(
+    "0.11",
+    AFTER,
+    "A mounted folder has this env file or git repository. If the service serves that folder, deploy it again, and "
+    "change the passwords in these files.",
+)
+def find_secrets_in_folders(cluster: Cluster) -> Iterator[str]:
+    for spec in cluster.project_services:
+        folders = [it["Target"] for it in list_mounts(spec) if it.get("Type") == "tmpfs"]
+        files = [file_name_of(it) for it in container_of(spec).get("Configs") or ()]
+        for file in (it for it in files if it.endswith(("/.env", "/.git/HEAD"))):
+            if any(is_inside(file, folder) for folder in folders):
+                yield f"{file} of {spec['Name']}"
 
 
 @DUTIES.add(

@@ -158,6 +158,20 @@ def find_copies_of_tasks(host: Host) -> Iterator[str]:
 
 
 @DUTIES.add(
+    "0.11",
+    AFTER,
+    "The logs of this service's tasks have no size limit, and can fill the disk. Only new tasks get one: run "
+    "`swarm restart` in its project, or `swarm docker service update --force SERVICE`.",
+)
+def find_unlimited_logs(host: Host) -> Iterator[str]:
+    for task in (it for it in host.containers if _is_task(it) and it["State"] == "running"):
+        details = host.engine.find(f"/containers/{task['Id']}/json") or {}
+        logging = (details.get("HostConfig") or {}).get("LogConfig") or {}
+        if logging.get("Type") == "json-file" and "max-size" not in (logging.get("Config") or {}):
+            yield task["Labels"][SERVICE_LABEL]
+
+
+@DUTIES.add(
     "0.9",
     AFTER,
     "This service's tasks have the engine's `log-driver: local`, whose logs the cluster cannot keep. Only new tasks "

@@ -4,6 +4,7 @@ import json
 import os
 import time
 
+import msgspec
 import pytest
 from ansible_collections.swarm.cluster.plugins.module_utils import cluster_duties, duties, host_duties
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import Client
@@ -12,6 +13,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.err
 from swarm_agent.manager.control import levels
 from swarm_agent.model.levels import V0_10, LevelReport
 from swarm_agent.model.objects import Service, Task, TaskStatus
+from swarm_agent.model.specs import ServiceSpec
 from swarm_agent.model.states import TaskState
 from swarm_agent.node.introspection import Introspection
 from tests.unit.api.kit import make_node
@@ -73,15 +75,7 @@ PROJECTS = {
 """For a duty: its names, the further services of a project that it concerns, and those of one that it does not."""
 BELOW = {**ROUTE, "swarm.http.path": "/app", "swarm.http.strip_path": "true", "swarm.http.routes.a.path": "/app/a"}
 LOGIN = {"swarm.cluster.registry_login": "0:0"}
-PROJECT = {"labels": {"swarm.task.compose": "true"}}
-COPY = {"type": "content", "source": "a", "target": "/a"}
 DECLARED = {
-    "unshared_folders": (
-        ["x"],
-        "swarm_service",
-        {**PROJECT, "replicas": 2, "mounts": [COPY]},
-        {**PROJECT, "replicas": 2, "mounts": [{**COPY, "readonly": True}]},
-    ),
     "hub_logins": (["x"], "swarm_service", {"labels": LOGIN}, {"labels": LOGIN, "image": "registry.test/a"}),
     "kept_options": (["privileged of x"], "swarm_service", {"privileged": True}, {}),
     "routes_below_stripped": (
@@ -153,8 +147,8 @@ async def test_secrets_and_configs_of_earlier_modules_are_named(upgraded, module
 async def test_a_removed_stack_is_named_by_its_variables(shop, find):  # noqa: F811
     await shop.deploy(1)
     await shop("preview set shop --domain preview.test")
-    for stack in ("shop", "shop-previews", "gone"):
-        await shop(f"-p {stack} env set A=b")
+    for name in ("shop", "shop-previews", "gone"):
+        await shop(f"-p {name} env set A=b")
     assert await find("expiring_variables") == ["gone"]
 
 
@@ -205,12 +199,41 @@ async def test_a_tag_with_two_digests_is_named(stack, find):  # noqa: F811
     assert await find("split_tags") == ["app:1 of shop"]
 
 
-async def test_an_env_file_is_named_only_inside_a_mounted_folder(upgraded, module, find):
-    await module("swarm_config", name="env", data="A=1")
-    configs = [{"config_name": "env", "filename": "/www/.env"}]
-    for name, mounts in (("site", [{"type": "tmpfs", "target": "/www"}]), ("app", [])):
-        await module("swarm_service", name=name, image="a", configs=configs, mounts=mounts, **PROJECT, **QUICK)
+async def add_service(cluster, name, replicas=1, **container):
+    """Store a project's service as an earlier release has deployed it."""
+    spec = {"Name": name, "Labels": {"swarm.task.compose": "true"}, "Mode": {"Replicated": {"Replicas": replicas}}}
+    spec["TaskTemplate"] = {"ContainerSpec": {"Image": "a", **container}}
+    await cluster.store.update(lambda tx: tx.create(Service(id=name, spec=msgspec.convert(spec, ServiceSpec))))
+
+
+async def test_an_env_file_is_named_only_inside_a_mounted_folder(upgraded, find):
+    configs = [{"ConfigID": "a", "ConfigName": "env", "File": {"Name": "/www/.env", "UID": "0", "GID": "0"}}]
+    await add_service(upgraded, "site", Configs=configs, Mounts=[{"Type": "tmpfs", "Target": "/www"}])
+    await add_service(upgraded, "app", Configs=configs)
     assert await find("secrets_in_folders") == ["/www/.env of site"]
+
+
+async def test_replicas_with_writable_copies_of_a_folder_are_named(upgraded, find):
+    copy = {"Type": "content", "Source": "a", "Target": "/a"}
+    await add_service(upgraded, "writers", 2, Mounts=[copy])
+    await add_service(upgraded, "readers", 2, Mounts=[copy | {"ReadOnly": True}])
+    assert await find("unshared_folders") == ["writers"]
+
+
+async def test_services_from_before_the_default_for_volumes_are_named(upgraded, module, find):
+    await module("swarm_cluster", managed_volumes=False)
+    for name, source, mode in (("db", "a", "replicated"), ("app", "b", "replicated"), ("agent", "b", "global")):
+        mounts = [{"type": "volume", "source": source, "target": "/d"}]
+        await module("swarm_service", name=name, image="a", mode=mode, mounts=mounts, **QUICK)
+    assert (await find("default_volumes"), await find("undecided_volumes")) == (["db"], ["app"])
+
+
+@pytest.mark.parametrize(("own", "names"), [({}, ["shop_api"]), ({"swarm.http.allow": "none"}, [])])
+async def test_a_route_below_a_guarded_one_is_named(shop, find, own, names):  # noqa: F811
+    api = {"image": "a", "labels": ROUTE | {"swarm.http.path": "/api"} | own}
+    shop.write(1, {"api": api}, labels=ROUTE | {"swarm.http.allow": "192.0.2.0/24"})
+    await shop("deploy --allow open:shop_api:swarm.http.allow")
+    assert await find("guard_gaps") == names
 
 
 async def test_only_an_offsite_copy_in_a_bucket_is_named(upgraded, find, monkeypatch):
@@ -263,12 +286,14 @@ OF_COMPOSE = {"com.docker.compose.project": "shop"}
 PLAIN_COPY = container({}, name="/copy", image="db:2")
 POOLS = {"DefaultAddressPools": [{"Base": "10.9.0.0/16"}]}
 LOGGED = "Jan 02 10:00:00 one python3[81]: ansible-swarm.cluster.{} Invoked with {} socket=/run/swarm-agent/docker.sock"
+
+
+def log_with(options, **info):
+    return Engine(info, [TASK], {"HostConfig": {"LogConfig": {"Type": "json-file", "Config": options}}})
+
+
 HOSTS = {
-    "unlimited_logs": (
-        ["shop_db"],
-        {"engine": Engine({}, [TASK], {"HostConfig": {"LogConfig": {"Type": "json-file", "Config": {"tag": "a"}}}})},
-        {"engine": Engine({}, [TASK], {"HostConfig": {"LogConfig": {"Type": "json-file", "Config": {"max-size": "1m"}}}})},
-    ),
+    "unlimited_logs": (["shop_db"], {"engine": log_with({"tag": "a"})}, {"engine": log_with({"max-size": "1m"})}),
     "missing_build_tools": (["one"], {"tools": ["rsync", "git"]}, {"tools": ["tar", "gzip", "git", "buildx"]}),
     "address_pools": (
         ["one"],
@@ -299,7 +324,7 @@ HOSTS = {
     "local_log_drivers": (
         ["shop_db"],
         {"engine": Engine({"LoggingDriver": "local"}, [TASK], {"HostConfig": {"LogConfig": {"Type": "local"}}})},
-        {"engine": Engine({"LoggingDriver": "local"}, [TASK], {"HostConfig": {"LogConfig": {"Type": "json-file"}}})},
+        {"engine": log_with({"max-size": "1m"}, LoggingDriver="local")},
     ),
     "links_with_ndots": (
         ["tool on one"],
@@ -320,7 +345,7 @@ def check_host(tmp_path, monkeypatch):
         (tmp_path / "journalctl").chmod(0o755)
         monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
         host = host_duties.Host("one", engine or Engine(), str(tmp_path / "daemon.json"), tools, str(tmp_path))
-        return host_duties.DUTIES.find_duties(host, ["0.9", "0.10"])
+        return host_duties.DUTIES.find_duties(host, ["0.9", "0.10", "0.11"])
 
     return check
 
@@ -345,7 +370,7 @@ def test_a_duty_that_cannot_be_checked_is_named_with_the_reason(check_host):
     found = check_host(Silent(), script="echo 'Compiled without pattern matching support' >&2; exit 1")
     unknown = {it["id"]: it["unknown"] for it in found}
     assert "pattern matching" in unknown["logged_secrets"] and "60 s" in unknown["copies_of_tasks"]
-    assert sum("not checked" in line for line in duties.describe_duties(found, "0.8")) == len(found) == 5
+    assert sum("not checked" in line for line in duties.describe_duties(found, "0.8")) == len(found) == 6
 
 
 def test_each_duty_has_a_test_and_a_release():

@@ -24,11 +24,13 @@ from .swarm_client.api.parts import (
     restart_policy_of,
 )
 from .swarm_client.api.schema import ServiceSpec, Task
+from .swarm_client.deploy.checks.guard_gaps import find_gaps
 from .swarm_client.deploy.checks.machine import find_untracked_override
+from .swarm_client.deploy.data import unlabelled
 from .swarm_client.deploy.data.stores import is_database
 from .swarm_client.deploy.desired import COMPOSE_LABEL, DEPENDS_ON, parse_environment
 from .swarm_client.deploy.progress import ends_only_by_success, runs_once
-from .swarm_client.deploy.state import list_mounts
+from .swarm_client.deploy.state import State, list_mounts
 from .swarm_client.deploy.traffic.loopback import find_open_ports
 from .swarm_client.operations import offsite
 from .swarm_client.resources import blobs, history
@@ -128,7 +130,7 @@ def find_empty_signing_keys(cluster: Cluster) -> Iterator[str]:
 )
 def find_untracked_overrides(cluster: Cluster) -> Iterator[str]:
     level = read_feature_level(cluster.client)
-    for stack in set(map(_stack_of, cluster.project_services)):
+    for stack in set(map(_stack_of, cluster.project_services)) - {""}:
         for entry in history.read_history(cluster.client, stack, level)[-1:]:
             if override := find_untracked_override(entry):
                 yield f"{override} of {stack}"
@@ -245,6 +247,41 @@ def find_secrets_in_folders(cluster: Cluster) -> Iterator[str]:
         for file in (it for it in files if it.endswith(("/.env", "/.git/HEAD"))):
             if any(is_inside(file, folder) for folder in folders):
                 yield f"{file} of {spec['Name']}"
+
+
+@DUTIES.add(
+    "0.11",
+    AFTER,
+    "A route or a proxy serves this service without a guard that its project states, so the next deployment asks. "
+    "Add the guard, or its label with the value none; see docs/reference/routes.md.",
+)
+def find_guard_gaps(cluster: Cluster) -> Iterator[str]:
+    nodes = list_nodes(cluster.client)
+    for stack in set(map(_stack_of, cluster.services)) - {""}:
+        own = {spec["Name"]: spec for spec in cluster.services if _stack_of(spec) == stack}
+        gaps = find_gaps(own, cluster.services, State(stack, nodes=nodes))
+        yield from (gap.subject.partition(":")[0] for gap in gaps)
+
+
+@DUTIES.add(
+    "0.11",
+    BEFORE,
+    "The upgrade makes this service's volumes managed, without a restart. Its task then waits for a lost host, a drain "
+    "moves its data, and a second writing replica and `docker volume rm` are refused. The data in use counts, so first "
+    "resolve any warning of `swarm volume ls` about left data. The label swarm.volumes=local keeps Swarm's behaviour.",
+)
+def find_default_volumes(cluster: Cluster) -> Iterator[str]:
+    return unlabelled.find_adopted(cluster.services)
+
+
+@DUTIES.add(
+    "0.11",
+    AFTER,
+    "This service can start on another host without its data. Deploy it again: its volumes become managed, or the "
+    "deployment asks for a constraint on node.hostname or the label swarm.volumes=local.",
+)
+def find_undecided_volumes(cluster: Cluster) -> Iterator[str]:
+    return unlabelled.find_undecided(cluster.services)
 
 
 @DUTIES.add(

@@ -24,8 +24,8 @@ OPEN = Kind(
     "open",
     Severity.CONSENT,
     "the service with its label or port, or the preview",
-    "A route would lose a guard, a seeded preview lacks isolation or a login, or a rollback would open a port that "
-    "belongs on the loopback address. The flag covers only a rollback.",
+    "A route would lose or bypass a guard, a seeded preview lacks isolation or a login, or a rollback would open a "
+    "port that belongs on the loopback address. The flag covers only a rollback.",
     flag="allow_older",
 )
 ANY_PORT = 0

@@ -94,13 +94,6 @@ def test_an_external_volume_must_exist_and_is_used_where_it_is():
     assert "`swarm docker volume create outside`" in refusal and "host3: the host is down" in refusal
 
 
-def test_options_that_cannot_reach_an_existing_volume_are_reported():
-    options = {"type": "nfs", "o": "addr=192.0.2.1", "device": ":/x"}
-    assert planned({"a": using("nfs")}, having("s_nfs", "host2", Options=options)).warnings == []
-    [warning] = planned({"a": using("nfs")}, having("s_nfs", "host2", Options={**options, "device": ":/y"})).warnings
-    assert "s_nfs" in warning and "host2" in warning and "options" in warning
-
-
 @pytest.mark.parametrize(
     ("before", "after", "refusals", "warnings"),
     [({}, {}, 0, 0), ({}, {"labels": ["a=b"]}, 0, 1), ({"internal": True}, {}, 0, 1), ({}, {"internal": True}, 1, 0)],

@@ -268,7 +268,7 @@ class IncomingMove:
         name = self.order.name
         held = await self.ownership.look(name)
         if held.is_external:
-            raise VolumeError(f"the target has a volume {name} with a driver or options; remove it first")
+            raise VolumeError(f"the target has a volume {name} with a driver or options; choose another host")
         _require_plain(self.ownership.store.data(name))
         if held.has_data and (running := await self.ownership.engine.running(name)):
             raise VolumeError(f"container {running[0].name} on the target uses another volume {name}; stop it first")

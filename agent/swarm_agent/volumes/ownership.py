@@ -200,7 +200,8 @@ class Ownership:
     async def _take(self, order: Own, held: Holding) -> None:
         name = order.name
         if held.is_external:
-            raise VolumeError(f"this host has a volume {name} with a driver or options; remove it first")
+            remedy = "give the service's volume another name"  # removing it may delete the data of its driver
+            raise VolumeError(f"this host has a volume {name} with a driver or options; {remedy}")
         if order.origin in (DataOrigin.COPY, DataOrigin.RESTORE):
             await self._install(order, held)
         elif order.origin is DataOrigin.FORMER:

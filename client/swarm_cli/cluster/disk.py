@@ -93,9 +93,11 @@ def prune_copies(
         raise ClientError(f"found no set-aside copy {wanted}", remedy="list them with `swarm disk prune --dry-run`")
     console.print(_format_plan(plan) if found else "There are no set-aside copies.")
     if any(copy["Standing"] == disks.REPLACED for copy in plan.keep):
-        console.print("To delete replaced data, run: swarm disk prune --volume NAME")
+        console.print("Replaced data may have writes that no backup has.")
     if any(copy["Standing"] == disks.LAST_COPY for copy in plan.keep):
-        console.print("To delete a last copy, run: swarm disk prune --copy ID --last-copy")
+        console.print("A last copy may be the only data of its volume.")
+    if any(copy["Standing"] in (disks.REPLACED, disks.LAST_COPY) for copy in plan.keep):
+        console.print("`swarm volume adopt NAME HOST --copy ID` puts such a copy back into use.")
     if dry_run:
         return
     if ids and plan.keep:

@@ -109,7 +109,7 @@ def prune_copies(module: SwarmModule, client: Client, result: dict[str, Any]) ->
     result["kept"] = [describe_copy(copy) for copy in plan.keep]
     for copy in plan.keep:
         text = f"copy {copy['ID']} of volume {copy['Volume']} was not deleted: {copy['Reason']}"
-        text += "; to delete it, set last_copy" if copy["Standing"] == disks.LAST_COPY else ""
+        text += "; it may be the only data of its volume" if copy["Standing"] == disks.LAST_COPY else ""
         if params["copies"]:
             raise ClientError(text)
         module.warn(text)

@@ -64,9 +64,9 @@ def copy(session: Session, options: argparse.Namespace, output: Output) -> int:
         tasks = stack.list_running_tasks(service) or tasks
     if options.source == "-" and len(tasks) > 1:
         raise ClientError("standard input can go to only one replica", remedy="choose it with --index")
-    for task in tasks:
-        path = remote["path"]
-        output.warn(check_target(task, options.source, path) if target else check_source(task, path))
+    lacking = check_source(tasks[0], remote["path"]) if source else []
+    for task in tasks if target else ():
+        output.warn(check_target(task, options.source, remote["path"]))
     if is_attended() and not options.yes and "-" not in (options.source, options.target):
         if target:
             existing = _find_overwritten(options.source, remote["path"], partial(_exists_in_tasks, stack, tasks))
@@ -82,6 +82,8 @@ def copy(session: Session, options: argparse.Namespace, output: Output) -> int:
         sides = [options.source, inside] if target else [inside, options.target]
         code = run_docker(stack.manager, ["cp", *flags, "--", *sides])
         codes.append((stack.label(service, task), code))  # during an update, two tasks have one name
+        if lacking and not code:
+            raise ClientError("\n".join(lacking), remedy="get them with `swarm exec SERVICE tar -c PATH > FILE`")
         if code > 128 or len(tasks) == 1:  # a signal has ended it, or the CLI has said all
             return code
     if failed := [name for name, code in codes if code]:

@@ -39,7 +39,7 @@ def check_target(task: Task, source: str, path: str) -> list[str]:
 
 
 def check_source(task: Task, path: str) -> list[str]:
-    """Return a warning for each part that a copy of `path` lacks. Raises ClientError if that is all of it."""
+    """Return a text for each part that a copy of `path` lacks. Raises ClientError if that is all of it."""
     mounts, root = _mounts_of(task), _absolute(path)
     target = _mount_at(mounts, root)
     if target and mounts[target] == _TMPFS and not any(root in it.parents for it in mounts):

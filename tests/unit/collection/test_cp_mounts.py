@@ -1,7 +1,11 @@
 """The engine copies beneath a tmpfs without a word, so `swarm cp` must refuse. Real copies are in tests/lab."""
 
+from argparse import Namespace
+from unittest.mock import MagicMock
+
 import pytest
 
+from swarm_cli.project import cp
 from swarm_cli.project.cp_mounts import check_source, check_target
 from swarm_client.api.errors import ClientError
 
@@ -61,3 +65,19 @@ def test_a_source_in_memory_is_refused_and_one_around_it_gets_a_warning():
             check_source(TASK, path)
     assert "/app/cache" in check_source(TASK, "/app")[0]
     assert [check_source(TASK, path) for path in ("/conf", "/conf/c", "/conf/data/f", "/tmp")] == [[]] * 4
+
+
+def test_a_copy_that_lacks_the_files_of_a_tmpfs_fails(monkeypatch):
+    def copy(source):
+        options = Namespace(source=source, target=".", index=None, yes=True, archive=False, follow_link=False)
+        return cp.copy(MagicMock(), options, MagicMock())
+
+    stack, run_docker = MagicMock(), MagicMock(return_value=0)
+    stack.manager.uses_key, stack.services.return_value = False, [{}]
+    stack.running_task.return_value = {"ID": "a", **TASK}
+    monkeypatch.setattr(cp, "Stack", lambda _session: stack)
+    monkeypatch.setattr(cp, "run_docker", run_docker)
+    assert copy("web:/www") == 0
+    with pytest.raises(ClientError, match="/app/cache"):
+        copy("web:/app")
+    assert run_docker.call_count == 2

@@ -5,12 +5,15 @@ import json
 import msgspec
 import pytest
 
-from swarm_agent.model.specs import ContainerSpec
+from swarm_agent.model.objects import Service
+from swarm_agent.model.specs import ContainerSpec, ServiceSpec, TaskSpec
+from swarm_agent.status.notifications.redaction import Redactor
 from swarm_agent.system.engine import refusal
 from swarm_agent.worker import observe
 from swarm_agent.worker.engine_calls import Container
 from swarm_agent.worker.gotemplate import TemplateError
 from swarm_agent.worker.templates import expand_spec
+from tests.memory_store import memory_store
 
 RUNC = "OCI runtime create failed: runc create failed: unable to start container process: exec: "
 MISSING = ": executable file not found in $PATH: unknown"
@@ -81,3 +84,12 @@ def test_a_value_that_is_no_template_is_named_and_not_quoted():
     with pytest.raises(TemplateError, match="PASSWORD") as raised:
         expand_spec(ContainerSpec(env=["PASSWORD=a{{sesame}}"]), {})
     assert "sesame" not in str(raised.value)
+
+
+@pytest.mark.parametrize("args", [["--auth", "sesame"], ["-c", "run --quiet --requirepass 'sesame'"], ["TOKEN=sesame"]])
+async def test_a_notification_lacks_the_private_options_that_a_program_has_printed(args):
+    container, store = ContainerSpec(args=[*args, "--mode", "primary"]), memory_store()
+    service = Service(id="a", spec=ServiceSpec(name="web", task_template=TaskSpec(container_spec=container)))
+    await store.update(lambda tx: tx.create(service))
+    assert Redactor(store.view())("primary refuses sesame") == "primary refuses …"
+    await store.close()

@@ -9,6 +9,7 @@ from urllib.parse import quote, unquote
 
 from swarm_agent.manager.control.route_labels import secret_text
 from swarm_agent.model.objects import Secret, Service
+from swarm_agent.model.specs import ContainerSpec
 from swarm_agent.store.view import Reader
 
 MAX_LENGTH = 600
@@ -17,6 +18,7 @@ SHORTEST = 4  # shorter values are part of every text
 _PRIVATE = re.compile(r"PASS|PWD|SECRET|TOKEN|KEY|AUTH|CREDENTIAL|SALT|DSN|WEBHOOK", re.I)
 _IN_URLS = re.compile(r"(?<=://)[^/\s]+(?=@)|(?<=\?)[^\s=?]+=\S+|SWM(?:TKN|KEY)-\S+")
 _VALUES = re.compile(r"""[=:][ \t]*["']?([^\s"',@&:]+)""")
+_OPTIONS = re.compile(r"""(?<![\w-])(--?[\w-]+ +|[\w-]+=)(?=["']?([^\s"'-][^\s"']*))""")
 
 
 def without(text: str, values: Iterable[str]) -> str:
@@ -40,8 +42,16 @@ def _values_in(line: str) -> list[str]:
     return [one for one in values if not one.isalpha() or len(one) > 11]
 
 
+def _list_private_options(container: ContainerSpec) -> Iterator[str]:
+    """Yield the values in `--auth VALUE` and `TOKEN=VALUE`. A shell's error can quote its whole command."""
+    probe = container.healthcheck.test if container.healthcheck else []
+    for name, value in _OPTIONS.findall(" ".join([*container.command, *container.args, *probe])):
+        if _PRIVATE.search(name):
+            yield value
+
+
 class Redactor:
-    """Removes the cluster's secrets, and the values of environment variables whose names suggest one."""
+    """Removes the cluster's secrets, and the values of variables and options whose names suggest one."""
 
     def __init__(self, view: Reader) -> None:
         self._view = view
@@ -62,3 +72,4 @@ class Redactor:
                 for name, _, value in (entry.partition("=") for entry in spec.task_template.container.env):
                     if _PRIVATE.search(name) or _IN_URLS.search(value):
                         yield value
+                yield from _list_private_options(spec.task_template.container)

@@ -7,6 +7,7 @@ from msgspec.structs import replace
 
 from swarm_agent.manager.control import services
 from swarm_agent.manager.loss.drain import predict
+from swarm_agent.model.host import reboots
 from swarm_agent.model.objects import Node
 from swarm_agent.model.specs import Mount
 
@@ -50,17 +51,26 @@ def test_exactly_the_predicted_services_stop(seed):
         (Mount(type="bind", source="/srv/files", target="/files", read_only=True), "", False),
         (Mount(type="bind", source="/var/run/docker.sock", target="/sock"), "", False),
         (Mount(type="volume", source="loose-{{.Task.Slot}}", target="/files"), "", True),
-        (Mount(type="volume", source="loose-{{.Task.Slot}}", target="/files"), "local", False),
+        (Mount(type="volume", source="loose-{{.Task.Slot}}", target="/files", read_only=True), "", False),
         (Mount(type="volume", source="kept", target="/files"), "managed", False),
     ],
 )
-def test_a_task_that_would_move_without_its_data_is_named(mount, label, is_lost):
+@pytest.mark.parametrize("is_rebooting", [False, True])
+def test_a_task_that_would_move_without_its_data_is_named(mount, label, is_lost, is_rebooting):
     async def scenario(world):
+        await world.label_cluster({"swarm.volumes": "local"})  # a service without a label stays unmanaged
         spec = spec_of("app", label=label, replicas=1 if label == "managed" else 2)
         container = replace(spec.task_template.container, mounts=[mount])
         await create(world, replace(spec, task_template=replace(spec.task_template, container_spec=container)))
         await world.wait(30)
-        found = predict_drain(world, world.hosts[world.running("app")[0]])
+        host = world.hosts[world.running("app")[0]]
+        if is_rebooting:
+            await world.set_node(host, availability="pause", labels={reboots.LABEL: "boot"})
+            await world.wait(60)
+            assert not is_lost or host.name not in world.running("app")
+            host.power_off()
+            await world.wait(60)
+        found = predict_drain(world, host)
         assert [(one.kind, one.name) for one in found] == [("data", "app")] * is_lost
 
     simulate(scenario)

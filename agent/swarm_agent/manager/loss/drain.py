@@ -10,15 +10,16 @@ from msgspec.structs import replace
 from swarm_agent.manager.orchestrator import evacuation
 from swarm_agent.manager.orchestrator.slots import why_needed
 from swarm_agent.manager.orchestrator.tasks import may_run_on
-from swarm_agent.manager.predicates import accepts_tasks, is_running, mode_of
+from swarm_agent.manager.predicates import accepts_tasks, is_live, is_running, mode_of, was_assigned
 from swarm_agent.manager.scheduler import mobility
 from swarm_agent.manager.volumes import borrowers, commands, records, unmanaged
 from swarm_agent.manager.volumes.targets import Room, group_of, tasks_of
 from swarm_agent.model.host.losses import BAD, LossFinding
+from swarm_agent.model.host.reboots import is_rebooting
 from swarm_agent.model.objects import Node, Service, Stored, Task, Version
 from swarm_agent.model.service.extensions import schedule
 from swarm_agent.model.times import rfc3339
-from swarm_agent.model.volume.volume_labels import LABEL, LOCAL, MANAGED
+from swarm_agent.model.volume.volume_labels import LABEL, LOCAL, MANAGED, mounts_of
 from swarm_agent.model.volume.volumes import Volume, VolumeState
 from swarm_agent.store.tx import Tx
 
@@ -90,11 +91,15 @@ def _find_left_data(run: LossSimulation) -> Iterator[LossFinding]:
     """Yield the unmanaged volumes and the writable host folders of the tasks that move."""
     warnings = [it for it in unmanaged.drain_warnings(run.before, run.nodes[0].id) if not it.folder]
     for service in mobility.services_on(run.before, run.nodes[0].id):
-        name, here = service.spec.name, _list_running(run, service)
+        name, waiting = service.spec.name, _list_waiting(run, service)
+        here = [*_list_running(run, service), *waiting]
         is_moving = _has_moved(run, service) or any(task.claims for task in here)
         if not is_moving or service.spec.labels.get(LABEL) == LOCAL:
             continue
-        for volume in (it.volume for it in warnings if it.service_id == service.id):
+        volumes = {it.volume for it in warnings if it.service_id == service.id}
+        for task in (it for it in waiting if not it.claims):
+            volumes.update(volume for volume, mount in mounts_of(task).items() if not mount.read_only)
+        for volume in sorted(volumes):
             text = f"{name} starts on another host without the data of volume {volume}, which is not managed"
             yield LossFinding("data", name, BAD, text, f"label the service {LABEL}={MANAGED}. {_DISPOSABLE}")
         for folder in sorted({path for task in here for path in _list_written_folders(task)}):
@@ -109,6 +114,13 @@ def _list_written_folders(task: Task) -> set[str]:
 
 def _list_running(run: LossSimulation, service: Service) -> list[Task]:
     return [task for task in evacuation.tasks_on(run.before, service, run.nodes[0].id) if is_running(task)]
+
+
+def _list_waiting(run: LossSimulation, service: Service) -> list[Task]:
+    """Return the tasks that wait with their data for the end of the node's reboot. A drain cancels the reboot."""
+    node = run.nodes[0]
+    tasks = run.before.find(Task, service_id=service.id) if is_rebooting(node) else []
+    return [task for task in tasks if task.node_id == node.id and is_live(task) and not was_assigned(task)]
 
 
 def _has_moved(run: LossSimulation, service: Service) -> bool:

@@ -13,11 +13,12 @@ from ..api.schema import Absence, DataWarning, LossFinding, Node, Task
 from ..deploy.data.folder_reading import describe_drain_losses
 from ..deploy.data.storage import read_fixed_host
 from ..resources import volumes
+from ..resources.cluster import node_summary
 from ..resources.kills import KillWatch
 from ..resources.volumes import read_feature_level
 from ..rules import levels
 from ..rules.remedies import Action
-from .absence import find_lost_folders, format_cost
+from .absence import find_lost_folders, format_cost, has_begun
 
 COSTS = ("data", "service")
 RUNNING = ("assigned", "accepted", "preparing", "ready", "starting", "running")
@@ -41,10 +42,12 @@ def check_drain(
     left: list[DataWarning] = client.find("/swarm-agent/v1/volume-warnings", node=node["ID"]) or []
     warnings += [it["Text"] for it in left if it.get("Backups")]
     stopped = _list_stopped_services(client) if "service" in accepted else []  # a second run finds them so
-    if node["Spec"].get("Availability") == "drain" or node["Status"]["State"] != "ready":
+    is_ready, is_rebooting = node["Status"]["State"] == "ready", has_begun(node_summary(node))
+    if node["Spec"].get("Availability") == "drain" or not (is_ready or is_rebooting):  # its tasks have left
         return stopped
-    costs = [*_predict_costs(client, node, left), *find_lost_folders(client, node["ID"])]
-    losses = describe_drain_losses(client, node["ID"])
+    costs = list(_predict_costs(client, node, left))
+    costs += find_lost_folders(client, node["ID"]) if is_ready else []
+    losses = describe_drain_losses(client, node["ID"]) if is_ready else []
     refusal = _explain_costs(hostname_of(node) or node["ID"], costs, accepted)
     if losses and not drop_writes:
         refusal += [*losses, f"To drain without them, {Action.DROP_WRITES()}."]

@@ -12,7 +12,7 @@ from playwright.sync_api import expect
 from swarm_agent.model.host import reboots
 from swarm_agent.model.objects import Fault, JobStatus, Node, Version
 from swarm_agent.model.requests import InitRequest
-from swarm_agent.model.specs import ReplicatedJob, ServiceMode
+from swarm_agent.model.specs import Placement, ReplicatedJob, ServiceMode
 from swarm_agent.model.states import TaskState
 from swarm_agent.webui.run import serve_one_person
 from tests.simulated_page import TalkingNode
@@ -48,18 +48,24 @@ def fill(tx):
 
 
 @pytest.fixture
-async def address(tmp_path, monkeypatch):
+async def door(tmp_path, monkeypatch):
     monkeypatch.setattr(kit, "NOW", time.time_ns())  # a whole run imports the kit more than an hour before this test
     async with http_engine(tmp_path / "e.sock"), open_door(tmp_path, tmp_path / "e.sock", TalkingNode()) as door:
-        TalkingNode.door, said = door.path, asyncio.Queue()
+        TalkingNode.door = door.path
         await door.node.init(InitRequest())
         await door.store.update(fill)
-        serving = asyncio.create_task(serve_one_person(door.path, 0, view=False, say=said.put_nowait))
-        while not (found := [word for word in (await said.get()).split() if word.startswith("http://")]):
-            pass
-        yield found[0]
-        serving.cancel()
-        await asyncio.gather(serving, return_exceptions=True)
+        yield door
+
+
+@pytest.fixture
+async def address(door):
+    said = asyncio.Queue()
+    serving = asyncio.create_task(serve_one_person(door.path, 0, view=False, say=said.put_nowait))
+    while not (found := [word for word in (await said.get()).split() if word.startswith("http://")]):
+        pass
+    yield found[0]
+    serving.cancel()
+    await asyncio.gather(serving, return_exceptions=True)
 
 
 def look(address):
@@ -111,7 +117,7 @@ def use_dialogs(address):
         page = browserkit.opened(browser, address)
         page.context.grant_permissions(["clipboard-read", "clipboard-write"])
         page.locator(".map h3").get_by_role("link", name="host2").click()
-        assert copy_and_cancel(page, "Drain", "docker node update --availability drain host2") == []
+        assert copy_and_cancel(page, "Drain", "swarm host drain host2") == []
         page.go_back()
         page.get_by_role("row").get_by_role("link", name="web", exact=True).click()
         assert copy_and_cancel(page, "Scale", "docker service scale web=1") == []
@@ -133,3 +139,25 @@ def use_dialogs(address):
 
 async def test_only_the_main_button_of_a_dialog_and_enter_carry_out_its_action(address):
     await asyncio.to_thread(use_dialogs, address)
+
+
+def open_drain(address):
+    with browserkit.browser() as browser:
+        page, held = browserkit.opened(browser, address), []
+        page.route("**/absences/*", lambda route: held.append(route))
+        page.locator(".map h3").get_by_role("link", name="host2").click()
+        with page.expect_request("**/absences/*"):
+            page.get_by_role("button", name="Drain").click()
+        dialog = page.get_by_role("dialog")
+        expect(dialog.get_by_role("button", name="Drain")).to_be_disabled()
+        held[0].continue_()
+        expect(dialog).to_contain_text("pinned stops, because it can run only on host2", timeout=browserkit.PATIENCE)
+        expect(dialog.get_by_role("button", name="Drain")).to_be_enabled()
+
+
+async def test_a_drain_is_offered_only_with_the_services_that_it_would_stop(door, address):
+    service, task = kit.running("pinned", "n2")
+    template = replace(service.spec.task_template, placement=Placement(constraints=["node.hostname==host2"]))
+    pinned = replace(service, spec=replace(service.spec, task_template=template)), replace(task, spec=template)
+    await door.store.update(lambda tx: [tx.create(one) for one in pinned])
+    await asyncio.to_thread(open_drain, address)

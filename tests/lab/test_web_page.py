@@ -156,10 +156,10 @@ def test_a_deployment_is_scaled_watched_paused_and_rolled_back(page: Page, host1
 def test_a_host_is_drained_and_activated(page: Page, host1: Host) -> None:
     show(page, "hosts/host2")
     expect(page.locator(".used > li").first).to_be_visible()
-    confirm(page, "Drain", "docker node update --availability drain host2")
+    confirm(page, "Drain", "swarm host drain host2")
     expect(page.get_by_text("No task runs here.")).to_be_visible()
     assert not [task for task in running(host1, "web") if task["node"] == "host2"]
-    confirm(page, "Activate", "docker node update --availability active host2")
+    confirm(page, "Activate", "swarm host activate host2")
     expect(page.get_by_role("button", name="Drain")).to_be_visible()
     assert host1.docker("node inspect host2 --format {{.Spec.Availability}}").out == "active"
 

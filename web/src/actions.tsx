@@ -1,7 +1,7 @@
-// What one can do, each with the docker command that does the same. One dialog asks before all of them.
+// What one can do, each with the command that does the same. One dialog asks before all of them.
 
 import { useEffect, useRef, useState } from "preact/hooks";
-import { changeNode, changeService, pinned, post } from "./api";
+import { changeNode, changeService, get, pinned, post } from "./api";
 import { Button, SubmitButton } from "./button";
 import { quote, shortImage } from "./format";
 import type { Host, Service } from "./model";
@@ -76,6 +76,11 @@ export const deployment = (service: Service, word: "pause" | "continue"): Action
   run: () => post(`/api/swarm-agent/v1/services/${service.id}/${word}`),
 });
 
+async function predictDrain(host: Host): Promise<string[]> {
+  const found = await get<{ Findings?: { Text: string }[] }>(`/api/swarm-agent/v1/absences/${host.id}?drain=1`);
+  return (found.Findings ?? []).map((finding) => finding.Text);
+}
+
 /** `warnings`: about the data that a drain would leave behind. */
 export const availability = (host: Host, value: "active" | "drain", warnings?: string[]): Action => ({
   title: value === "drain" ? `Drain ${host.name}` : `Activate ${host.name}`,
@@ -84,8 +89,9 @@ export const availability = (host: Host, value: "active" | "drain", warnings?: s
       ? "Its tasks end and start on other hosts. Managed volumes move with them. Other data stays behind."
       : "It takes new tasks again. Running tasks stay where they are.",
   warnings,
+  predict: value === "drain" ? () => predictDrain(host) : undefined,
   button: value === "drain" ? "Drain" : "Activate",
-  command: () => `docker node update --availability ${value} ${quote(host.name)}`,
+  command: () => `swarm host ${value === "drain" ? "drain" : "activate"} ${quote(host.name)}`,
   run: () => changeNode(host.id, (spec) => void (spec.Availability = value)),
 });
 
@@ -94,6 +100,10 @@ export function ActionDialog({ action, close }: { action: Action; close: () => v
   const [value, setValue] = useState(action.field?.value ?? "");
   const [error, setError] = useState("");
   const [busy, setBusy] = useState(false);
+  const [harms, setHarms] = useState<string[] | undefined>(action.predict ? undefined : []);
+  useEffect(() => {
+    action.predict?.().then(setHarms, (failure: Error) => setError(failure.message));
+  }, [action]);
   useEffect(() => {
     dialog.current!.showModal();
     dialog.current!.querySelector("input")?.select();
@@ -116,7 +126,7 @@ export function ActionDialog({ action, close }: { action: Action; close: () => v
       <form onSubmit={(event) => void submit(event)}>
         <h2 id="action"><Text of={action.title} /></h2>
         <p>{action.text}</p>
-        {action.warnings?.map((text) => <Remark key={text}>{text}</Remark>)}
+        {[...(harms ?? []), ...(action.warnings ?? [])].map((text) => <Remark key={text}>{text}</Remark>)}
         {action.field && (
           <label>
             {action.field.label}
@@ -142,7 +152,7 @@ export function ActionDialog({ action, close }: { action: Action; close: () => v
           <Button onClick={() => dialog.current?.close()}>
             Cancel
           </Button>
-          <SubmitButton disabled={busy}>
+          <SubmitButton disabled={busy || !harms}>
             {action.button}
           </SubmitButton>
         </footer>

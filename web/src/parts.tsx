@@ -12,6 +12,8 @@ export interface Action {
   /** What it does, and what cannot be undone. */
   text: string;
   warnings?: string[];
+  /** Asks what it would harm now. The dialog lists that, and waits for it before it offers the action. */
+  predict?: () => Promise<string[]>;
   button: string;
   field?: { label: string; value: string; numeric?: boolean };
   command(value: string): string;

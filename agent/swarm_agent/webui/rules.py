@@ -36,8 +36,8 @@ _READS = (
 )
 _IMAGE = r"(?!.*\.\.)[A-Za-z0-9][A-Za-z0-9_.:/-]*"
 _CHANGES = {
-    # The spec and version that an update needs, and the digest that an image's name has now.
-    "GET": rf"/(services|nodes)/{_TERM}|/distribution/{_IMAGE}/json",
+    # The spec and version that an update needs, the digest that an image's name has now, and what a drain would stop.
+    "GET": rf"/(services|nodes|swarm-agent/v1/absences)/{_TERM}|/distribution/{_IMAGE}/json",
     "POST": rf"/(services|nodes)/{_TERM}/update|/swarm-agent/v1/services/{_TERM}/(pause|continue)"
     rf"|/swarm-agent/v1/jobs/{_TERM}/runs",
 }

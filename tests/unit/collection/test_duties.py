@@ -12,7 +12,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.err
 
 from swarm_agent.manager.control import levels
 from swarm_agent.model.levels import V0_10, LevelReport
-from swarm_agent.model.objects import Service, Task, TaskStatus
+from swarm_agent.model.objects import NodeStatus, Service, Task, TaskStatus
 from swarm_agent.model.specs import ServiceSpec
 from swarm_agent.model.states import TaskState
 from swarm_agent.node.introspection import Introspection
@@ -234,6 +234,15 @@ async def test_a_route_below_a_guarded_one_is_named(shop, find, own, names):  # 
     shop.write(1, {"api": api}, labels=ROUTE | {"swarm.http.allow": "192.0.2.0/24"})
     await shop("deploy --allow open:shop_api:swarm.http.allow")
     assert await find("guard_gaps") == names
+
+
+async def test_a_public_host_in_clear_text_is_named(upgraded, module, find):
+    public = msgspec.structs.replace(make_node("id2", "second"), status=NodeStatus(state="ready", addr="93.184.216.34"))
+    assert await find("clear_text_hosts") == []
+    await upgraded.store.update(lambda tx: tx.create(public))
+    assert await find("clear_text_hosts") == ["second"]
+    await module("swarm_cluster", encryption=False, wait_timeout=0)
+    assert await find("clear_text_hosts") == []
 
 
 async def test_only_an_offsite_copy_in_a_bucket_is_named(upgraded, find, monkeypatch):

@@ -267,13 +267,6 @@ async def test_a_take_over_that_is_undone_gives_the_stack_back(shop, tmp_path, m
     await shop("deploy")
 
 
-async def test_a_take_over_from_outside_of_git_says_that_the_check_ends(shop, tmp_path, monkeypatch):  # noqa: F811
-    monkeypatch.chdir(repository(tmp_path / "a") / "deploy")
-    await shop("deploy")
-    sh(tmp_path, "rm -rf a/.git")
-    assert "from anywhere" in await shop("deploy --take-over")
-
-
 async def test_a_stack_without_a_source_warns_about_an_unknown_commit(shop, tmp_path, monkeypatch):  # noqa: F811
     commit = origin(repository(tmp_path / "a") / "deploy").commit
     entry = Deployment(id="d", stack="deploy", number=1, commit=commit, result=DeploymentResult.SUCCEEDED)

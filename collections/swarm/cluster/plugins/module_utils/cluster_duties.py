@@ -32,7 +32,7 @@ from .swarm_client.deploy.desired import COMPOSE_LABEL, DEPENDS_ON, parse_enviro
 from .swarm_client.deploy.progress import ends_only_by_success, runs_once
 from .swarm_client.deploy.state import State, list_mounts
 from .swarm_client.deploy.traffic.loopback import find_open_ports
-from .swarm_client.operations import offsite
+from .swarm_client.operations import encryption, offsite
 from .swarm_client.resources import blobs, history
 from .swarm_client.resources.previews import list_lacking, list_setups
 from .swarm_client.resources.registry_logins import HUB, LOGIN_LABEL, parse_registry
@@ -282,6 +282,20 @@ def find_default_volumes(cluster: Cluster) -> Iterator[str]:
 )
 def find_undecided_volumes(cluster: Cluster) -> Iterator[str]:
     return unlabelled.find_undecided(cluster.services)
+
+
+@DUTIES.add(
+    "0.11",
+    BEFORE,
+    "This host has a public address, and containers' traffic to it is in clear text. The cluster turns encryption on "
+    "when all hosts are upgraded, and restarts no task for it. Open 4790/udp between the hosts. To keep clear text, "
+    "run `swarm encryption off` first.",
+)
+def find_clear_text_hosts(cluster: Cluster) -> Iterator[str]:
+    report = encryption.read_report(cluster.client)
+    nodes = report.get("Nodes", ())
+    if not report.get("Setting") and len(nodes) > 1:
+        yield from (node["Hostname"] for node in nodes if encryption.select_public([node["Address"]]))
 
 
 @DUTIES.add(

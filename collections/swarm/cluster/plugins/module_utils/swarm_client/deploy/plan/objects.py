@@ -16,6 +16,7 @@ from ...resources.stack import KINDS, NAMESPACE
 from ...rules.findings import Finding, Kind, Severity
 from ..changes import INVALID, NOT_APPLIED, CreateBlob, CreateNetwork, Plan, RelabelBlob, Remove
 from ..checks.hosts_in_use import describe_local_network
+from ..checks.ownership import VOLUME
 from ..data.project_folders import is_data
 from ..desired import Desired, Options
 from ..state import State, list_mounts
@@ -35,8 +36,7 @@ def plan_objects(desired: Desired, state: State, options: Options, plan: Plan) -
         _require_externals(desired, state, plan)
     for short, given in desired.services.items():
         for mount in (it for it in given["mounts"] if it["type"] == "volume" and "labels" in it and not is_data(it)):
-            if problem := _describe_ignored_setting(mount, state.find_spec(short), state):
-                plan.warn(NOT_APPLIED, mount["source"], desired.prefix_place(short, "Mounts", problem))
+            plan.findings += _check_volume_settings(short, mount, desired, state)
     return {
         f"{kind}s": {key: _plan_blob(kind, key, desired, state, options, plan) for key in desired.get_blobs(kind)}
         for kind in KINDS
@@ -98,10 +98,10 @@ def _plan_network(entry: Json, place: str, stack_file: bool, state: State, plan:
         plan.warn(NOT_APPLIED, name, text)
 
 
-def _describe_ignored_setting(mount: Json, current: ServiceSpec | None, state: State) -> str:
-    """Return a warning if a mount's driver, options or labels would have no effect; otherwise "".
+def _check_volume_settings(short: str, mount: Json, desired: Desired, state: State) -> Iterator[Finding]:
+    """Yield a finding if a mount's driver, options or labels would have no effect.
 
-    An engine uses a volume that exists as it is, whatever the mount says."""
+    An engine uses a volume that exists as it is, so tasks could write to another disk or server than the mount says."""
     name, driver = mount["source"], mount.get("driver_config") or {}
     wanted = (driver.get("name") or "local").removesuffix(":latest"), driver.get("options") or {}
     hosts = [
@@ -110,13 +110,18 @@ def _describe_ignored_setting(mount: Json, current: ServiceSpec | None, state: S
         if "Volume" in host and "{{" not in str(wanted[1].values())
         if (host["Volume"]["Driver"].removesuffix(":latest"), host["Volume"]["Options"] or {}) != wanted
     ]
+    mounts = list_mounts(state.find_spec(short))
+    before = [volume_options_of(it).get("Labels") for it in mounts if it.get("Source") == name]
     if hosts:
-        return (
-            f"volume {name} exists on {', '.join(hosts)} with another driver or other options, and tasks there use it "
-            f"as it is. Give it another name, or remove it on those hosts."
+        text = (
+            f"volume {name} exists on {', '.join(hosts)} with another driver or other options, and tasks there would "
+            "use it as it is"
         )
-    before = [volume_options_of(it).get("Labels") for it in list_mounts(current) if it.get("Source") == name]
-    return f"volume {name} exists, so it keeps its old labels" if before and mount["labels"] not in before else ""
+        fact, remedy = desired.prefix_place(short, "Mounts", text), "For the new options, give it another name."
+        yield Finding(VOLUME, f"{name}:options", fact, remedy, is_lasting=True, ignores_flag=True)
+    elif before and mount["labels"] not in before:
+        text = f"volume {name} exists, so it keeps its old labels"
+        yield Finding(NOT_APPLIED, name, desired.prefix_place(short, "Mounts", text))
 
 
 def _plan_blob(kind: str, key: str, desired: Desired, state: State, options: Options, plan: Plan) -> str:

@@ -50,7 +50,7 @@ PAGE = """# Variables
 
 Written by `docs/variables.py`; do not edit it. Set variables in your inventory, in `group_vars` or with `-e`. A
 value of the wrong type, or a key that a dictionary does not have, stops the run before anything changes. A name that
-looks like a misspelt variable causes a warning.
+looks like a misspelt variable causes a warning, or an error if it resembles the variable for encryption or backups.
 
 A variable with an old name accepts both names in every release. If both are set, the name with `swarm_` wins.
 """

@@ -61,3 +61,19 @@ def test_keys_that_no_role_would_use_are_refused(variables, problem):
 def test_old_names_that_may_belong_to_another_role_are_not_checked():
     variables = {"availability": "high", "cluster_settings": {"shards": 3}, "swarm_cluster_settings": {}}
     assert variable_findings(["web1"], {"web1": variables}, SETTINGS)["problems"] == []
+
+
+@pytest.mark.parametrize(
+    ("names", "stops"),
+    [
+        (["swarm_cluster_encrytion"], True),
+        (["swarm_ofsite"], True),
+        (["swarm_offsites", "swarm_offsite"], False),
+        (["swarm_offsite_password"], False),
+        (["swarm_lables"], False),
+    ],
+)
+def test_a_misspelt_protection_stops_the_run(names, stops):
+    table = {**TABLE, "swarm_cluster_encryption": {"type": "raw"}, "swarm_offsite": {"type": "raw"}}
+    found = variable_findings(["web1"], {"web1": dict.fromkeys(names, "x")}, table)
+    assert [names[0] in problem for problem in found["problems"]] == [True] * stops

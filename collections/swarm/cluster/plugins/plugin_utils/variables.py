@@ -19,6 +19,8 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules i
 from ansible_collections.swarm.cluster.plugins.plugin_utils.typed_values import TypedValues
 
 PREFIX = "swarm_"
+PROTECTIONS = ("swarm_cluster_encryption", "swarm_default_backups", "swarm_offsite")
+"""Nobody notices that one of these has had no effect until it is too late, so their misspelling stops the run."""
 
 
 def value(variables, name, default=None):
@@ -135,8 +137,10 @@ def variable_findings(hosts, hostvars, table):
             problems.setdefault(problem, []).append(host)
     for host, problem in address_problems(hosts, hostvars):
         problems.setdefault(problem, []).append(host)
+    unset = [name for name in PROTECTIONS if name in table and name not in names]
+    lost_protections = misspellings(names - table.keys(), unset)
     return {
-        "problems": [f"{', '.join(affected)}: {problem}" for problem, affected in problems.items()],
+        "problems": [f"{', '.join(affected)}: {problem}" for problem, affected in problems.items()] + lost_protections,
         "misspelt": misspellings(names, table),
         "old_names": sorted(old_names),
         "renamed": sorted(names & {option.get("old_name") for option in table.values()}),

@@ -35,7 +35,7 @@ Swarm's API has no fields for this project's features, so they use labels.
 | --- | --- | --- |
 | a label on the wrong object | `swarm.job.cron` on containers, a volume or a node | an error with the right object |
 | a misspelling in case, punctuation or up to two letters | `swarm.https.basic_auth` | an error with the correct name |
-| a route's guard in another group or spelling | `swarm.basicauth`, `swarm.web.allowlist`, `http.allow` | an error with the correct name |
+| a route's guard in another group or spelling | `swarm.basicauth`, `http.allow` | an error with the correct name |
 | an unknown name in a reserved group | `swarm.publish.bind` | an error that lists the group's labels |
 | any other name of the form `swarm.*` | `swarm.cronjob.enable` | a warning, because other tools use the prefix too |
 
@@ -128,6 +128,7 @@ OTHERS = {
         Row("swarm.deploy.owners", "on a moved service: the owners of its private files", "reference/deploy-data"),
         Row("swarm.deploy.awaited", "on a service: another one waits until it is healthy", "reference/deploy"),
         Row("swarm.deploy.reversible", "on a service: an older image may open its data", "reference/updates"),
+        Row("swarm.deploy.until_success", "on a service: its file has no `restart`", "reference/deploy"),
         Row("swarm.deploy.data", "on a job: the generations of the volumes' data at its last run", "reference/deploy"),
         Row("swarm.deploy.holder", "on a stack's deployment lock: who holds the lock", "reference/deploy"),
         Row(

@@ -75,6 +75,23 @@ def test_a_seed_runs_once_and_again_only_if_it_changes_or_is_named(mode):
     tell(story)
 
 
+@pytest.mark.parametrize("restart", ["always", "unless-stopped"])
+def test_only_the_key_restart_decides_whether_a_finished_task_runs_again(restart):
+    async def story(shop):
+        batch = SEED | {"command": "batch"}
+        await shop.deploy(batch=batch | {"restart": restart})  # the spec is that of release 0.10 without the key too
+        assert len(shop.list_runs("batch")) >= 3
+        await shop.user.cluster.until(lambda: any(10 < it.age < 15 for it in shop.programs.select(STACK, "batch")))
+        runs = len(shop.list_runs("batch"))
+        await shop.deploy(batch=batch)
+        await shop.type("rollback --yes")
+        assert len(shop.list_runs("batch")) == runs
+        await shop.deploy(batch=batch | {"restart": restart})
+        assert len(shop.list_runs("batch")) >= runs + 3
+
+    tell(story)
+
+
 def test_a_worker_without_restart_outlives_its_host():
     async def story(shop):
         await shop.deploy(worker=WORKER)

@@ -80,6 +80,7 @@ RULES: dict[Place, dict[str, AccessRule]] = {
         extensions.DEPENDS_ON: reference(references.dependencies),
         **_free("swarm.task.", "shm_size compose links start_within"),  # links resolve on the task's own networks
         **_free("swarm.", "task.program task.private_files deploy.owners deploy.awaited deploy.reversible"),
+        **_free("swarm.deploy.", "until_success"),
         **_free("swarm.job.", "cron missed overlap manual compose"),
         **_free("swarm.", "update.place_within update.max_down update.check rebalance"),
         **_free("swarm.publish.", "addresses ports nodes ipv6"),  # the check of the ports reads them

@@ -27,7 +27,7 @@ from .ends.records import build_record
 from .ends.retention import sort_records
 from .ends.timeline import build_timeline, describe_record
 from .ends.words import describe_end
-from .orchestrator.attempts import should_restart, stays_complete
+from .orchestrator.attempts import is_replaceable, stays_complete
 from .orchestrator.defaults import restart_policy
 from .orchestrator.tasks import Cause, SlotKey, age_order, histories, is_waiting, iteration_of, predecessors, restart_ns
 from .predicates import (
@@ -117,7 +117,8 @@ def _explain_task(facts: ClusterFacts, task: Task, now: int) -> Explanation:
     if has_ended(task) and task is history[-1] and _is_given_up(service, task, history):
         policy = restart_policy(task.spec)
         attempts = f" (max attempts: {policy.max_attempts})" if policy.max_attempts else ""
-        reason = "its service has no `restart`" if stays_complete(task) else f"its restart policy is {policy.condition}"
+        is_done = service is not None and stays_complete(service.spec, task)
+        reason = "its service has no `restart`" if is_done else f"its restart policy is {policy.condition}"
         sentences.append(f"the task will not be replaced: {reason}{attempts}")
     sentences.append(f"reason for creation: {why_made(facts, task, before.get(task.id))}")
     story = _story(facts, history, before)
@@ -126,7 +127,7 @@ def _explain_task(facts: ClusterFacts, task: Task, now: int) -> Explanation:
 
 def _is_given_up(service: Service | None, task: Task, history: Sequence[Task]) -> bool:
     """Whether the slot has no live task and the restart policy allows no replacement."""
-    return service is not None and not any(is_live(one) for one in history) and not should_restart(task, history)
+    return service is not None and not any(map(is_live, history)) and not is_replaceable(service, task, history)
 
 
 def _verdicts(facts: ClusterFacts, task: Task) -> list[NodeVerdict]:

@@ -54,7 +54,7 @@ class ManagerNode(kit.SmallNode):
 class SimulatedDoor(FrontDoor):
     """Answers the requests for an engine from `engines`, because these have no socket to splice."""
 
-    async def _proxy(self, head, reader, writer, target):
+    async def _proxy(self, head, reader, writer, target, *_options):
         reply = self.engines.answer(self.host, head.target, {})
         writer.write(http1.response_head(reply.status, reply.headers) + await reply.read())
 

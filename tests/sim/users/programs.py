@@ -82,6 +82,8 @@ class Programs:
         match process.program:
             case "db":
                 self._open_database(process)
+            case "batch":  # a worker that exits after some work, or a long seed
+                process.ends_after, process.succeeds = 25, True
             case "seed":
                 process.ends_after, process.succeeds = 1, Flaw.CRASH not in flaws
             case "web" if Flaw.CRASH in flaws or (is_too_old and process.version.number % 2):

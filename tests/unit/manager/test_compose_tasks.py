@@ -7,6 +7,7 @@ import pytest
 from swarm_agent.model.service.extensions import COMPOSE
 from swarm_agent.model.specs import RestartPolicy
 from swarm_agent.status.services import summarize
+from swarm_client.rules.restart_labels import UNTIL_SUCCESS
 from tests.sim.orchestration_world import clock, update_config, world
 from tests.sim.virtual_time import run
 
@@ -41,14 +42,14 @@ def test_finished_work_fails_no_update_and_wants_no_task(labels):
     run(main())
 
 
-@pytest.mark.parametrize("policy", [None, RestartPolicy(condition="any")])
-def test_work_without_a_restart_policy_is_done_once(labels, policy):
+@pytest.mark.parametrize("more", [{UNTIL_SUCCESS: "true"}, {}], ids=["unset", "always"])
+def test_work_without_restart_is_done_once(labels, more):
     async def main():
         async with world() as w:
-            service = await w.create("exits:15", labels=labels, template={"restart_policy": policy})
+            service = await w.create("exits:15", labels=labels | more)
             await asyncio.sleep(30)
             summary = summarize(w.store.view(), w.service(service), clock())
-            is_done = bool(labels) and policy is None
+            is_done = bool(labels and more)
             assert (summary.row.running, summary.row.completed, summary.problem) == (not is_done, is_done, None)
 
     run(main())
@@ -57,7 +58,7 @@ def test_work_without_a_restart_policy_is_done_once(labels, policy):
 def test_a_task_without_a_restart_policy_returns_after_a_crash(labels):
     async def main():
         async with world() as w:
-            service = await w.create("dies:15", labels=labels)
+            service = await w.create("dies:15", labels=labels | {UNTIL_SUCCESS: "true"})
             await w.until(lambda: w.running(service))
             [first] = w.running(service)
             await asyncio.sleep(30)

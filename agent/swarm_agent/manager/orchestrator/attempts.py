@@ -14,8 +14,9 @@ from swarm_agent.manager.predicates import mode_of
 from swarm_agent.model.objects import Service, Task
 from swarm_agent.model.routing.routes import HOST
 from swarm_agent.model.service.extensions import follows_compose
-from swarm_agent.model.specs import RestartPolicy
+from swarm_agent.model.specs import RestartPolicy, ServiceSpec
 from swarm_agent.model.states import TaskState
+from swarm_client.rules.restart_labels import UNTIL_SUCCESS
 
 from .defaults import restart_policy
 from .tasks import by_slot, changed_ns, created_ns
@@ -31,7 +32,7 @@ def should_restart(task: Task, history: Sequence[Task]) -> bool:
     restarts with this spec version count as attempts; with a window, only those within it before the task ended. For
     jobs, *any* means *on-failure*."""
     policy = restart_policy(task.spec)
-    if policy.condition == "none" or stays_complete(task):
+    if policy.condition == "none":
         return False
     if task.status.state is TaskState.COMPLETE and (policy.condition == "on-failure" or task.job_iteration is not None):
         return False
@@ -42,19 +43,27 @@ def should_restart(task: Task, history: Sequence[Task]) -> bool:
     return sum(number for _, number in attempts) < policy.max_attempts
 
 
-def stays_complete(task: Task) -> bool:
-    """Whether a project's task without a restart policy has exited with code 0. As in Compose, it does not run again.
+def stays_complete(spec: ServiceSpec, task: Task) -> bool:
+    """Whether the task of a service without `restart` has exited with code 0. As in Compose, it stays stopped.
 
     A task that obeys the stop signal of its host or its engine is reported as failed, so it does come back."""
-    is_unstated = task.spec.restart_policy is None and task.job_iteration is None
-    return task.status.state is TaskState.COMPLETE and is_unstated and follows_compose(task.service_labels)
+    return task.status.state is TaskState.COMPLETE and _runs_until_success(spec)
+
+
+def _runs_until_success(spec: ServiceSpec) -> bool:
+    return UNTIL_SUCCESS in spec.labels and spec.task_template.restart_policy is None and follows_compose(spec.labels)
+
+
+def is_replaceable(service: Service, task: Task, history: Sequence[Task]) -> bool:
+    """Whether a task that has ended gets a successor. `history` is as for `should_restart`."""
+    return not stays_complete(service.spec, task) and should_restart(task, history)
 
 
 def has_done_its_work(service: Service, task: Task) -> bool:
     """Whether this is a task of a Compose project that ran once and succeeded. A server that exits has not."""
     spec = service.spec
     serves = HOST in spec.labels or (spec.endpoint_spec is not None and bool(spec.endpoint_spec.ports))
-    is_final = task.status.state is TaskState.COMPLETE and not should_restart(task, ())
+    is_final = task.status.state is TaskState.COMPLETE and not is_replaceable(service, task, ())
     return is_final and follows_compose(spec.labels) and (task.job_iteration is not None or not serves)
 
 
@@ -72,7 +81,7 @@ def _runs_once(service: Service) -> bool:
     spec = service.spec.task_template
     check = spec.container.healthcheck
     is_probed = check is not None and check.test[:1] not in ([], ["NONE"])
-    may_end = spec.restart_policy is None or restart_policy(spec).condition == "none"
+    may_end = _runs_until_success(service.spec) or restart_policy(spec).condition == "none"
     return service.job_status is not None or (may_end and not is_probed)
 
 

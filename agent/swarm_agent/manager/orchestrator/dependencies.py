@@ -22,7 +22,7 @@ from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import SECOND, parse_rfc3339
 from swarm_agent.store.view import Reader
 
-from .attempts import should_restart
+from .attempts import is_replaceable, should_restart
 from .tasks import SlotKey, age_order, by_slot, changed_ns, created_ns, is_dirty, iteration_of, may_run_on
 
 DEPLOY_GRACE = 10 * SECOND
@@ -175,7 +175,7 @@ def _ran_to_its_end(service: Service, tasks: Sequence[Task]) -> bool:
     """Whether a task of a job or one-shot service has succeeded. It will not be seen running again."""
     done = (task for task in tasks if task.status.state is TaskState.COMPLETE)
     kept = (task for task in done if task.desired_state is not TaskState.REMOVE)
-    return any(task.spec == service.spec.task_template and not should_restart(task, ()) for task in kept)
+    return any(task.spec == service.spec.task_template and not is_replaceable(service, task, ()) for task in kept)
 
 
 def _unfinished(view: Reader, job: Service, run: Sequence[Task], what: str) -> Wait | None:

@@ -166,5 +166,5 @@ def _lacks_global_task(view: Reader, service: Service, node: Node) -> bool:
     if mode_of(service.spec) is not Mode.GLOBAL or not (accepts_tasks(node) and may_run_on(service, node)):
         return False
     slot = by_slot(view.find(Task, service_id=service.id), Mode.GLOBAL).get(node.id, [])
-    current = updatable(slot, rolling_back=False)
+    current = updatable(service, slot, rolling_back=False)
     return not any(is_running(task) if is_live(task) else has_ended(task) for task in current)

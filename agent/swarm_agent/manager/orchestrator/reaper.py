@@ -40,7 +40,7 @@ def reap_history(plan: ServicePlan) -> None:
             continue
         others = tasks if any(is_live(task) for task in tasks) else tasks[:-1]
         old = [task for task in others if _may_go(task) and not (updating and task.update == updating)]
-        last_done = next(filter(stays_complete, reversed(tasks)), None)
+        last_done = next((task for task in reversed(tasks) if stays_complete(service.spec, task)), None)
         old = [task for task in old if task is not last_done and not _has_awaited_data(task, tasks)]
         plan.delete(old[: len(tasks) - limit])
         if plan.more:

@@ -47,7 +47,7 @@ from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import rfc3339
 from swarm_client.rules.reasons import FOR_DEPENDENCY
 
-from .attempts import should_restart, stays_complete
+from .attempts import is_replaceable, should_restart, stays_complete
 from .defaults import STOP_TIMEOUT, restart_policy, update_config
 from .faults import may_write_unseen, needs_stand_in
 from .service_plan import ServicePlan
@@ -61,7 +61,7 @@ def is_rolling_back(service: Service) -> bool:
     return update_state(service) == UpdatePhase.ROLLBACK_STARTED
 
 
-def updatable(tasks: list[Task], *, rolling_back: bool) -> list[Task]:
+def updatable(service: Service, tasks: list[Task], *, rolling_back: bool) -> list[Task]:
     """The tasks that represent a slot, oldest first: its live tasks, or else its newest task if that must not be
     restarted. Such a slot is not refilled, but an update still reaches it. An empty list means that the slot must be
     refilled. A rollback refills all slots, except those whose work is done."""
@@ -70,7 +70,9 @@ def updatable(tasks: list[Task], *, rolling_back: bool) -> list[Task]:
     live = [task for task in tasks if is_live(task)]
     if live:
         return live
-    if not tasks or (rolling_back and not stays_complete(tasks[-1])) or should_restart(tasks[-1], tasks):
+    if tasks and stays_complete(service.spec, tasks[-1]):
+        return [tasks[-1]]
+    if not tasks or rolling_back or should_restart(tasks[-1], tasks):
         return []
     return [tasks[-1]]
 
@@ -179,7 +181,7 @@ def _replace_ended(plan: ServicePlan, task: Task, tasks: Sequence[Task]) -> None
     if needed and is_waiting(task) and not plan.is_due(restart_ns(task)):
         return
     plan.desire(task, TaskState.SHUTDOWN)
-    if not needed or not should_restart(task, tasks):
+    if not needed or not is_replaceable(plan.service, task, tasks):
         return
     node = plan.node_of(task)
     if plan.mode.is_per_node and (evicts_tasks(node) or is_paused(node)):

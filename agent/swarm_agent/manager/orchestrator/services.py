@@ -44,7 +44,7 @@ def plan_replicated(plan: ServicePlan, memory: UpdateMemory, answers: AnswerChec
 
 def _filled_slots(plan: ServicePlan) -> dict[SlotKey, list[Task]]:
     rolling_back = is_rolling_back(plan.service)
-    found = {key: updatable(tasks, rolling_back=rolling_back) for key, tasks in plan.slots().items()}
+    found = {key: updatable(plan.service, tasks, rolling_back=rolling_back) for key, tasks in plan.slots().items()}
     return {key: tasks for key, tasks in found.items() if tasks}
 
 
@@ -52,7 +52,8 @@ def _scale(plan: ServicePlan, wanted: int) -> None:
     # A large service grows in many plans, so check the history only of the slots that have no live task.
     filled: set[SlotKey] = {task.slot for task in plan.tasks.values() if is_live(task)}
     slots = by_slot((task for task in plan.tasks.values() if task.slot not in filled), plan.mode)
-    filled.update(key for key, tasks in slots.items() if updatable(tasks, rolling_back=is_rolling_back(plan.service)))
+    rolling_back = is_rolling_back(plan.service)
+    filled.update(key for key, tasks in slots.items() if updatable(plan.service, tasks, rolling_back=rolling_back))
     if len(filled) > wanted:
         slots = plan.slots()
         by_number = is_managed(plan.service.spec.labels)
@@ -86,7 +87,10 @@ def plan_global(plan: ServicePlan, memory: UpdateMemory, answers: AnswerCheckSte
     slots = plan.slots()
     ready = {key: tasks for key, tasks in slots.items() if accepts_tasks(nodes.get(key))}
     check_update_failures(
-        plan, lambda: {key: updatable(it, rolling_back=False) for key, it in ready.items()}, memory, answers
+        plan,
+        lambda: {key: updatable(plan.service, it, rolling_back=False) for key, it in ready.items()},
+        memory,
+        answers,
     )
     service = plan.service  # a rollback may just have changed it
     for node_id, tasks in plan.while_room(slots.items()):

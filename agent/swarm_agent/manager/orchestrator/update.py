@@ -305,7 +305,7 @@ def _pause_or_roll_back(plan: ServicePlan, status: UpdateStatus, config: UpdateC
     service = plan.service
     rollback = status.state == UpdatePhase.ROLLBACK_STARTED
     previous = service.previous_spec if config.failure_action == "rollback" and not rollback else None
-    if previous is not None and (harm := explain_harm(plan, previous.task_template)):
+    if previous is not None and (harm := explain_harm(plan, previous)):
         why += f"; it is not rolled back, because {harm}"
     elif previous is not None:
         check, ended = service.answer_check, UpdateStatus(message=f"update rolled back {why}", obstacle=job)

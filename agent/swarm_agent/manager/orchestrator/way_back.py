@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from swarm_agent.manager.predicates import was_assigned
 from swarm_agent.model.objects import Task
 from swarm_agent.model.service.extensions import follows_compose
-from swarm_agent.model.specs import TaskSpec
+from swarm_agent.model.specs import ServiceSpec, TaskSpec
 from swarm_agent.model.states import TaskState
 from swarm_client.rules.conversions import REVERSIBLE, describe_conversion, holds_data
 
@@ -16,12 +16,14 @@ from .service_plan import ServicePlan
 from .tasks import is_waiting
 
 
-def explain_harm(plan: ServicePlan, previous: TaskSpec) -> str:
-    """Return why the service must not get the `previous` template again; "" if it may."""
+def explain_harm(plan: ServicePlan, previous_spec: ServiceSpec) -> str:
+    """Return why the service must not get its previous spec again; "" if it may."""
     labels, present = plan.service.spec.labels, plan.service.spec.task_template
     if not follows_compose(labels):
         return ""
-    if any(stays_complete(task) and task.spec.container == previous.container for task in plan.tasks.values()):
+    previous = previous_spec.task_template
+    old_tasks = [task for task in plan.tasks.values() if task.spec.container == previous.container]
+    if any(stays_complete(previous_spec, task) or stays_complete(plan.service.spec, task) for task in old_tasks):
         return "its old version has done its work, and would run again"
     common = _collect_data(previous) & _collect_data(present)
     if not common or REVERSIBLE in labels or previous.container.image == present.container.image:

@@ -80,7 +80,9 @@ def is_one_shot(service: Service, state: State) -> bool:
     tasks = state.list_tasks(present) if present else []
     own = [task for task in tasks if task["Spec"].get("ContainerSpec") == container_of(service["Spec"])]
     states = {task["Status"]["State"] for task in own or tasks}
-    is_done = "complete" in states and progress.is_finite(service) and not progress.is_server(service)
+    # A kept spec of an earlier release does not show that its file had no `restart`.
+    may_end = progress.is_finite(service) or (present is not None and progress.ends_only_by_success(present))
+    is_done = "complete" in states and may_end and not progress.is_server(service)
     return progress.runs_once(service) or (is_done and "running" not in states)
 
 

@@ -22,6 +22,7 @@ from ..resources.routes import HOST_LABEL
 from ..resources.service_values import mode_of
 from ..rules import job_labels, reasons
 from ..rules.programs import SETTING_UP
+from ..rules.restart_labels import UNTIL_SUCCESS
 from ..rules.values import SECOND
 from .desired import COMPOSE_LABEL
 
@@ -58,10 +59,10 @@ class Status:
 
 
 def ends_only_by_success(service: Service) -> bool:
-    """Return whether a project's service has no restart policy. The cluster replaces its tasks unless they exit
+    """Return whether a project's service has no `restart`. The cluster replaces its tasks unless they exit
     with code 0."""
     spec = service["Spec"]
-    is_unstated = "RestartPolicy" not in template_of(spec) and not mode_of(spec).endswith("-job")
+    is_unstated = UNTIL_SUCCESS in labels_of(spec) and "RestartPolicy" not in template_of(spec)
     return is_unstated and labels_of(spec).get(COMPOSE_LABEL) == "true"
 
 

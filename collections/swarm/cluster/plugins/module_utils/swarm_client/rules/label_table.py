@@ -108,7 +108,7 @@ _ROWS = (
     *_make_internal_rows(Place.SERVICE, levels.COMPANION_VOLUMES, "swarm.volumes.beside"),
     *_make_internal_rows(Place.SERVICE, levels.PRIVATE_FILES, "swarm.deploy.owners"),
     *_make_internal_rows(Place.SERVICE, levels.DATA_NOTES, "swarm.deploy.awaited"),
-    *_make_internal_rows(Place.SERVICE, levels.SAFE_DEFAULTS, "swarm.deploy.reversible"),
+    *_make_internal_rows(Place.SERVICE, levels.SAFE_DEFAULTS, "swarm.deploy.reversible", "swarm.deploy.until_success"),
     *_make_internal_rows(Place.MOUNT, levels.ANY, "swarm.volumes.folder", "swarm.volumes.path", "swarm.volumes.owner"),
     *_make_internal_rows(Place.MOUNT, levels.MERGED_FOLDERS, "swarm.volumes.files", "swarm.volumes.files.order"),
     *_make_internal_rows(Place.CONTAINER, levels.ANY, "swarm.agent.dns"),

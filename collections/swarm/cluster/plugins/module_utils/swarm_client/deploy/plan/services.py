@@ -18,6 +18,7 @@ from ...rules import levels
 from ...rules.conversions import REVERSIBLE
 from ...rules.job_labels import CRON, ON_DEMAND
 from ...rules.programs import AWAITED
+from ...rules.restart_labels import UNTIL_SUCCESS
 from ...rules.values import SECOND
 from .. import progress
 from ..changes import DeclareService, Repeat
@@ -63,6 +64,9 @@ def plan_service(
         params["labels"].setdefault(COMPOSE_LABEL, "true")
     if params["mode"].endswith("-job"):
         return _declare_service(short, params, repeat, state, is_old_job)
+    is_named = not desired.named or short in desired.named  # that label must not make a dependency change
+    if "restart_config" not in given and state.level >= levels.SAFE_DEFAULTS and (is_named or UNTIL_SUCCESS in present):
+        params["labels"][UNTIL_SUCCESS] = "true"
 
     def declare(hints: set[str]) -> DeclareService | None:
         labelled = {**params, "labels": params["labels"] | dict.fromkeys(sorted(hints), "true")}

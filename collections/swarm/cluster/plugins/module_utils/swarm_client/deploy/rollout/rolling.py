@@ -289,7 +289,9 @@ class Rollout:
         is_strict = may_have_migrated if short in self._due else self._is_resumed
         check, must_end = (service or {}).get("AnswerCheck"), short in self._plan.smoke_tests
         replaced = self._state.list_tasks(service) if service and short in self._due else []
-        was_running = any(task["Status"]["State"] == "running" for task in replaced)
+        template = spec_of(service).get("TaskTemplate")
+        has_completed = any(task["Status"]["State"] == "complete" and task["Spec"] == template for task in replaced)
+        was_running = any(task["Status"]["State"] == "running" for task in replaced) and not has_completed
         return Watch(
             short in self._due,
             self._earlier,

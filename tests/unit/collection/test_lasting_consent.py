@@ -91,6 +91,6 @@ def test_a_programs_own_key_is_a_signing_key(name):
     assert is_signing_key(name, "web", "example.test/paperless-ngx:2")
 
 
-@pytest.mark.parametrize("name", ["STRIPE_SECRET_KEY", "GITHUB_CLIENT_SECRET", "DROPBOX_APP_KEY", "SMTP_PASSWORD"])
+@pytest.mark.parametrize("name", ["STRIPE_SECRET_KEY", "GITHUB_CLIENT_SECRET", "DROPBOX_APP_KEY", "STRIPE_SIGNING_KEY"])
 def test_a_key_for_another_site_is_no_signing_key(name):
     assert not is_signing_key(name, "web", "example.test/paperless-ngx:2")

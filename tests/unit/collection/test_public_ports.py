@@ -153,3 +153,35 @@ def test_a_rollback_says_what_it_opens_again():
     plan = plan_rollback(State("shop", all_services=[service()]), {"shop_db": service(6379)})
     assert "Becomes public: port 6379/tcp of db, on every host." in plan.notes
     assert ["Redis" in it.fact for it in check_reopened_ports(plan)] == [True]
+
+
+@pytest.mark.parametrize(
+    ("mode", "addresses", "public"),
+    [
+        ("ingress", None, None),
+        ("ingress", "127.0.0.1", []),
+        ("ingress", "0.0.0.0/0", [80]),
+        ("host", None, None),
+        ("host", "0.0.0.0/0", [80]),
+    ],
+)
+async def test_a_plain_service_bypasses_its_guard_only_with_an_address(upgraded, module, mode, addresses, public):
+    labels = {"swarm.http.host": "a.test", "swarm.http.allow": "192.0.2.1"}
+    labels |= {"swarm.publish.addresses": addresses} if addresses else {}
+    port = {"published_port": 8080, "target_port": 80, "mode": mode}
+    done = await module(
+        "swarm_service", name="web", image="a", labels=labels, publish=[port], wait=False, resolve_image="never"
+    )
+    if public is None:
+        assert "without its guard" in done["msg"] and not upgraded.store.view().all(Service)
+    else:
+        assert list_public_targets(upgraded) == public
+
+
+async def test_a_plain_service_of_an_earlier_release_keeps_its_bypass(upgraded, module, monkeypatch):
+    labels = {"swarm.http.host": "a.test", "swarm.http.allow": "192.0.2.1"}
+    given = {"name": "web", "labels": labels, "publish": [{"target_port": 80}], "wait": False, "resolve_image": "never"}
+    with monkeypatch.context() as earlier:
+        earlier.setattr("swarm_agent.manager.control.routes._check_new_bypasses", lambda *_: None)
+        await module("swarm_service", image="a", **given)
+    assert (await module("swarm_service", image="b", **given))["changed"]

@@ -145,8 +145,10 @@ async def test_bypasses_of_a_guard_are_refused_or_named(cluster):
     await add_router(cluster)
     guarded = full({"allow": "10.0.0.1", "port": "3000"})
     assert re.search(r"port 80 .*guard", (await cluster.declare("shop", guarded, **publishing(80, 3000)))[1]["message"])
+    assert "port 3000" in (await cluster.declare("shop", guarded, **publishing(81, 3000)))[1]["message"]
+    opened = guarded | {"swarm.publish.addresses": "0.0.0.0/0"}
     assert re.search(
-        r"port 3000.* guards", (await cluster.declare("shop", guarded, **publishing(81, 3000)))[1]["Warnings"][0]
+        r"port 3000.* guards", (await cluster.declare("shop", opened, **publishing(81, 3000)))[1]["Warnings"][0]
     )
     template = {"ContainerSpec": {"Image": "web", "Labels": {routes.ALLOW: "10.0.0.1"}}}
     assert re.search(

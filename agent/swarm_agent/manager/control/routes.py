@@ -26,7 +26,14 @@ from swarm_agent.model.routing.routes import Routing
 from swarm_agent.model.routing.versions import list_versions
 from swarm_agent.model.service.constraints import node_satisfies
 from swarm_agent.model.service.depends_on import STACK
-from swarm_agent.model.service.extensions import port_addresses, publish_nodes
+from swarm_agent.model.service.extensions import (
+    EVERY_ADDRESS,
+    PUBLISH_ADDRESSES,
+    find_written_addresses,
+    follows_compose,
+    port_addresses,
+    publish_nodes,
+)
 from swarm_agent.model.specs import PortConfig, ServiceSpec
 from swarm_agent.model.times import parse_rfc3339
 from swarm_agent.store.tx import Tx
@@ -258,6 +265,7 @@ def check_service(tx: Tx, spec: ServiceSpec, stored: Service | None = None, *, s
     _check_reachable(spec)
     _check_claims(tx, wanted, stored, spec.labels.get(STACK) if shares_routes else None)
     _check_way_around(spec, wanted)
+    _check_new_bypasses(spec, stored)
     if changed:
         _check_room(tx, wanted, stored)
         check_certificate(tx, spec, wanted)
@@ -288,6 +296,27 @@ def _check_way_around(spec: ServiceSpec, wanted: Routing) -> None:
                 f"published port {port.published_port} would serve a guarded route under other names without its "
                 f"guard; remove the port, or name another port in {routes.PORT}"
             )
+
+
+def _check_new_bypasses(spec: ServiceSpec, stored: Service | None) -> None:
+    """Refuse a port that would begin to serve a guarded route to everyone. A project's plan has decided that."""
+    present = _list_unordered_bypasses(stored.spec) if stored is not None else set()
+    if not follows_compose(spec.labels) and (new := _list_unordered_bypasses(spec) - present):
+        raise InvalidArgument(
+            f"the published port {min(new)} would serve a guarded route without its guard; remove the port, or set "
+            f"the label {PUBLISH_ADDRESSES} to 127.0.0.1, or to {EVERY_ADDRESS} if everyone should reach it"
+        )
+
+
+def _list_unordered_bypasses(spec: ServiceSpec) -> set[int]:
+    """Return the targets of the ports that bypass a guard on addresses that no label names."""
+    wanted, found = routes.routing(spec.labels), set()
+    for port in _bypasses(spec, wanted) if wanted is not None else ():
+        written = find_written_addresses(spec.labels, spec.endpoint_spec, port)
+        ignores_limit = port.publish_mode == "host" and EVERY_ADDRESS not in written
+        if not written or ignores_limit:
+            found.add(port.target_port)
+    return found
 
 
 def _check_reachable(spec: ServiceSpec) -> None:

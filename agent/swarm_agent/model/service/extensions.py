@@ -50,6 +50,7 @@ PLACE_WITHIN = "swarm.update.place_within"
 MAX_DOWN = "swarm.update.max_down"
 ANSWER_CHECK = "swarm.update.check"
 PUBLISH_ADDRESSES = "swarm.publish.addresses"
+EVERY_ADDRESS = "0.0.0.0/0"
 PUBLISH_PORTS = "swarm.publish.ports"
 PUBLISH_NODES = "swarm.publish.nodes"
 PUBLISH_IPV6 = ipv6_ports.LABEL
@@ -413,6 +414,12 @@ def bound_port(port: PortConfig) -> BoundPort:
 
 def port_addresses(labels: Mapping[str, str], spec: EndpointSpec | None, port: PortConfig) -> tuple[str, ...]:
     """The subnets on which one port of `spec` is open; empty means all. It may have a number that the cluster chose."""
+    written = find_written_addresses(labels, spec, port)
+    return () if EVERY_ADDRESS in written else written
+
+
+def find_written_addresses(labels: Mapping[str, str], spec: EndpointSpec | None, port: PortConfig) -> tuple[str, ...]:
+    """Return the subnets that the labels name for one port of `spec`."""
     own = bound_ports(labels)
     return own.get(_find_declared_port(own, spec, port)) or publish_addresses(labels)
 

@@ -102,10 +102,11 @@ DUTIES: DutyTable[Cluster] = DutyTable()
     "0.11",
     AFTER,
     "This port is public, and leads to a database or bypasses a guard. The next `swarm deploy` or swarm_stack asks "
-    "before it limits the port to 127.0.0.1. To keep it public, write 0.0.0.0: before it in the file.",
+    "before it limits the port to 127.0.0.1; to keep it public, write 0.0.0.0: before it in the file. To limit the "
+    "port of another service, set its label swarm.publish.addresses.",
 )
 def find_open_risky_ports(cluster: Cluster) -> Iterator[str]:
-    for spec in filter(_stack_of, cluster.services):
+    for spec in cluster.services:
         yield from (f"{port.published or port.target} of {spec['Name']}" for port in find_open_ports(spec))
 
 

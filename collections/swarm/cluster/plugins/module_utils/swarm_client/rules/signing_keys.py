@@ -7,10 +7,10 @@ import re
 from .programs import name_program
 
 _FRAMEWORKS = ("app", "auth", "nextauth", "django", "flask", "rails")
-_OWN_KEY = re.compile(r"secret|secret_key|app_key|(master|encryption)_key")
+_OWN_KEY = re.compile(r"secret|secret_key|app_key|(master|encryption|signing)_key")
 """After another prefix than the program's own, these are commonly keys for another site's API."""
 _ANY_KEY = re.compile(
-    r"(\w+_)?((jwt|session|cookie)_(secret|key|secret_key)|secret_key_base|signing_key|admin_(password|token))"
+    r"(\w+_)?((jwt|session|cookie)_(secret|key|secret_key|signing_key)|secret_key_base|admin_(password|token))"
 )
 
 

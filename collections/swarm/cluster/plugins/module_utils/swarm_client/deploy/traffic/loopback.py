@@ -28,7 +28,7 @@ LOOPBACK = Kind(
     "SERVICE:PORT",
     "A public port of a database, or one that bypasses a guard, would listen only on the loopback address.",
 )
-ADDRESS = "127.0.0.1"
+ADDRESS, EVERY_ADDRESS = "127.0.0.1", "0.0.0.0/0"
 
 
 @dataclass(frozen=True)
@@ -101,10 +101,21 @@ def limit_ports(desired: Desired) -> Desired:
 def _add_label(desired: Desired, short: str) -> Json:
     given = desired.services[short]
     added = [f"{ADDRESS}:{port.name}" for port in list_risky_ports(desired, short) if not port.is_host_mode]
+    if desired.stack_file:  # the cluster asks for the order of a service that is no project's
+        added += [f"{EVERY_ADDRESS}:{name}" for name in _list_opened_bypasses(desired, short)]
     if not added:
         return given
     written = filter(None, given["labels"].get(BOUND_PORTS, "").split(","))
     return {**given, "labels": {**given["labels"], BOUND_PORTS: ",".join(sorted([*written, *added]))}}
+
+
+def _list_opened_bypasses(desired: Desired, short: str) -> Iterator[str]:
+    given, opened = desired.services[short], desired.steps[short].get("opened_ports", ())
+    guarded = list_guarded_ports(given["labels"])
+    for port in (it for it in given["publish"] if it["mode"] != "host" and guarded & {ANY_PORT, it["target_port"]}):
+        name = format_port(port["published_port"], port["target_port"], port["protocol"])
+        if name in opened:
+            yield name
 
 
 def review_limited_ports(desired: Desired, state: State, plan: Plan) -> Iterator[Finding]:

@@ -29,13 +29,13 @@ FOLDERS = {
 DATA_PLANE = "A/dataplane/[!d]* A/dataplane/data_plane.py"  # without dns/
 ROWS = (
     # The agent
-    ("A/api/* A/system/engine.py", "services stack other_clients released_clients cli_beside_swarm engines anywhere"),
+    ("A/api/* A/system/engine*.py", "services stack other_clients released_clients cli_beside_swarm engines anywhere"),
     ("A/api/versions.py A/api/engine_queries.py A/api/frontdoor.py A/api/system.py", "api_versions"),
     ("A/system/activation.py A/daemon.py A/api/listener.py A/worker/socket_mounts.py", "agent_socket real_stack"),
     ("A/api/network*.py A/api/plain_containers.py A/api/remote.py", "ids_beside_swarm"),
     ("A/api/plain_containers.py A/dataplane/attachments.py", "attachments left_networks"),
     ("A/dataplane/given_dns.py A/dataplane/container_names.py A/system/resolvers.py", "left_networks"),
-    ("A/api/remote.py A/api/execs.py A/api/ports.py A/api/proxy.py A/*/runs.py", "project_verbs anywhere"),
+    ("A/api/remote.py A/api/execs.py A/api/ports.py A/api/pro[xc]*.py A/*/runs.py", "project_verbs anywhere"),
     ("A/backups/scratch/* A/*/proofs/reads.py A/api/backup_re* A/api/frames.py L/*backup_reads* S/*/backup_*", "undo"),
     ("A/backups/scratch/reads.py A/backups/browsing.py A/api/backup_re* S/cluster/fetched_files.py", "backup_reads"),
     ("A/*proof* A/backups/scratch/* L/*proof* S/cluster/verify.py", "real_proofs"),

@@ -163,7 +163,7 @@ async def test_an_untracked_override_file_is_named(shop, team, find):  # noqa: F
 
 async def test_seeded_previews_are_named_until_somebody_decides(shop, find, monkeypatch):  # noqa: F811
     monkeypatch.setattr("swarm_agent.manager.previews.seeding.choose_backups", lambda *_: [])
-    shop.write(1)
+    shop.write(1, restart="always")
     with monkeypatch.context() as before:
         before.setattr(levels, "current", lambda _view: V0_10)
         await shop("preview set shop --domain preview.test --seed shop")
@@ -180,11 +180,11 @@ async def add_task(shop, name, **status):  # noqa: F811
     await shop.door.store.update(lambda tx: tx.create(task))
 
 
-async def test_a_service_without_restart_is_named_once_it_has_exited(shop, find):  # noqa: F811
+async def test_a_service_that_is_restarted_after_its_success_is_named(shop, find):  # noqa: F811
     await shop.deploy(1, {"worker": {"image": "a"}, "cron": {"image": "a", "restart": "always"}})
     for name in ("worker", "cron"):
         await add_task(shop, name, state=TaskState.COMPLETE)
-    assert await find("repeated_services") == ["shop_worker"]
+    assert await find("repeated_services") == ["shop_cron"]
 
 
 async def test_a_start_error_that_quotes_arguments_is_named(shop, find):  # noqa: F811

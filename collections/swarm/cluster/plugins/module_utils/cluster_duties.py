@@ -29,7 +29,7 @@ from .swarm_client.deploy.checks.machine import find_untracked_override
 from .swarm_client.deploy.data import unlabelled
 from .swarm_client.deploy.data.stores import is_database
 from .swarm_client.deploy.desired import COMPOSE_LABEL, DEPENDS_ON, parse_environment
-from .swarm_client.deploy.progress import ends_only_by_success, runs_once
+from .swarm_client.deploy.progress import runs_once
 from .swarm_client.deploy.state import State, list_mounts
 from .swarm_client.deploy.traffic.loopback import find_open_ports
 from .swarm_client.operations import encryption, offsite
@@ -44,6 +44,7 @@ from .swarm_client.rules import job_labels, levels, programs
 from .swarm_client.rules.file_owners import READER
 from .swarm_client.rules.folders import is_inside
 from .swarm_client.rules.preview_names import HOST_LABEL, SET_SUFFIX
+from .swarm_client.rules.restart_labels import UNTIL_SUCCESS
 from .swarm_client.rules.route_labels import group_by_route
 from .swarm_client.rules.signing_keys import is_signing_key
 from .swarm_client.rules.values import SECOND
@@ -165,15 +166,17 @@ def find_open_previews(cluster: Cluster) -> Iterator[str]:
 
 @DUTIES.add(
     "0.11",
-    BEFORE,
-    "This service has no `restart`, and has exited with code 0. After the upgrade it stays stopped at its next such "
-    "exit, as under Compose. If it must keep running, write `restart: always` and deploy.",
+    AFTER,
+    "This service exits with code 0 and is restarted. If its file has no `restart`, it stays stopped from its next "
+    "deployment on, as under Compose. So deploy a seed script's project now, and write `restart: always` for a worker.",
 )
 def find_repeated_services(cluster: Cluster) -> Iterator[str]:
     complete = {task["ServiceID"] for task in cluster.tasks if task["Status"]["State"] == "complete"}
-    for service in list_services(cluster.client):
-        if service["ID"] in complete and ends_only_by_success(service):
-            yield service["Spec"]["Name"]
+    for service in (it for it in list_services(cluster.client) if it["ID"] in complete and not runs_once(it)):
+        spec = service["Spec"]
+        is_undecided = not restart_policy_of(spec) and UNTIL_SUCCESS not in labels_of(spec)
+        if is_undecided and spec in cluster.project_services:
+            yield spec["Name"]
 
 
 @DUTIES.add(

@@ -2,6 +2,7 @@
 
 import itertools
 import json
+import shutil
 
 import pytest
 
@@ -28,19 +29,28 @@ def manager(lab):
 
 
 @pytest.fixture
+def folder(tmp_path_factory):
+    """The project's folder. It is the same in all tests, or they would be different projects of one name."""
+    path = tmp_path_factory.getbasetemp() / "kept"
+    shutil.rmtree(path, ignore_errors=True)
+    path.mkdir()
+    return path
+
+
+@pytest.fixture
 def cli_config(tmp_path_factory):
     """The docker CLI's folder. buildx writes there, so it is not in the build context."""
     return tmp_path_factory.mktemp("docker")
 
 
 @pytest.fixture
-def up(manager, tmp_path, cli_config):
+def up(manager, folder, cli_config):
     """`up(services, …)` writes the compose file and deploys it."""
     variables = deploying.environment(DOCKER_HOST=f"unix://{manager.socket()}", **configure_buildx(cli_config))
 
     def run(services, *arguments, code=0, **more):
-        (tmp_path / "compose.yaml").write_text(json.dumps({"name": "kept", "services": services, **more}))
-        return deploy(tmp_path, variables, *arguments, code=code)
+        (folder / "compose.yaml").write_text(json.dumps({"name": "kept", "services": services, **more}))
+        return deploy(folder, variables, *arguments, code=code)
 
     return run
 
@@ -61,8 +71,8 @@ def numbers(host):
         return set(map(int, sql("SELECT number FROM commits")))
 
 
-def test_a_database_without_a_volumes_key_keeps_every_commit(lab, manager, up, tmp_path):
-    postgres.context(tmp_path / "db", f"VOLUME {PGDATA}\n")
+def test_a_database_without_a_volumes_key_keeps_every_commit(lab, manager, up, folder):
+    postgres.context(folder / "db", f"VOLUME {PGDATA}\n")
     manager.docker("secret create password -", stdin="for the backups\n")
     settings = {"FSYNC": "on", "POSTGRES_PASSWORD": "unused", "POSTGRES_HOST_AUTH_METHOD": "trust"}
     ports = [{"mode": "host", "target": PORT, "published": PORT}]
@@ -103,8 +113,8 @@ def test_a_database_without_a_volumes_key_keeps_every_commit(lab, manager, up, t
     eventually(lambda: numbers(second) >= acknowledged, timeout=120)
 
 
-def test_folders_last_and_a_renamed_service_ends_before_its_successor_starts(lab, manager, up, tmp_path):
-    (tmp_path / "Dockerfile").write_text("FROM alpine\nRUN mkdir -p /d/in && echo seed > /d/in/seed\nVOLUME /d/in\n")
+def test_folders_last_and_a_renamed_service_ends_before_its_successor_starts(lab, manager, up, folder):
+    (folder / "Dockerfile").write_text("FROM alpine\nRUN mkdir -p /d/in && echo seed > /d/in/seed\nVOLUME /d/in\n")
     idle = {"command": "sleep 1d", "init": True, "deploy": QUICKLY}
 
     def writer(name):
@@ -121,25 +131,42 @@ def test_folders_last_and_a_renamed_service_ends_before_its_successor_starts(lab
     assert "No host has the image of nested, many" in up(services, "--dry-run", volumes=volumes)
     output = up(services, volumes=volumes)
     assert output.index("+ volume kept_nested.1.d.in keeps /d/in") < output.index("Services")
-    assert "service kept_many loses the data in /d/in with each update or restart" in output
+    assert "+ volume kept_many.{{.Task.Slot}}.d.in keeps /d/in" in output
     assert "no changes" in up(services, volumes=volumes)
     inside(lab, "kept_nested", "echo written > /d/in/file")
 
     del services["old"]
     services["new"], services["nested"]["environment"] = writer("new"), {"V": "2"}
     assert "while kept_old, which is not in the files, still does" in up(services, volumes=volumes, code=1)
-    assert "volume kept_old.1.listed has the data" in up(services, "--prune", volumes=volumes)
+    assert "the data of old is in kept_old.1.listed" in up(services, "--prune", volumes=volumes, code=1)
+    renamed = up(services, "--prune", "--allow", "new-volume:kept_new.1.listed", volumes=volumes)
+    assert "volume kept_old.1.listed has the data" in renamed
     assert [name for name, _ in itertools.groupby(inside(lab, "kept_new", "cat /d/log").split())] == ["old", "new"]
     assert inside(lab, "kept_nested", "cat /d/in/seed /d/in/file").split() == ["seed", "written"]
 
     # Other clients get no volume for the folder, but a warning.
     image = manager.docker("service inspect kept_many --format {{.Spec.TaskTemplate.ContainerSpec.Image}}").out
-    options = ["--label=swarm.volumes=managed", "--mount=source=kept_plain,target=/d", "--stop-grace-period=1s"]
+    options = ["--mount=source=kept_plain,target=/d", "--stop-grace-period=1s"]
     manager.docker("service", "create", "--detach", "--name=kept_plain", *options, image, "sleep", "1d")
     warning = "service kept_plain has /d/in in an anonymous volume"
     eventually(lambda: warning in str(manager.exec("swarmctl volume ls")))
     manager.docker("service update --detach --label-add swarm.volumes.scratch=/d/in kept_plain")
     assert "anonymous" not in str(manager.exec("swarmctl volume ls"))
+
+
+def test_a_stack_files_volume_follows_its_task_through_a_drain(lab, manager):
+    service = {"image": "alpine", "command": "sleep 1d", "init": True, "volumes": ["data:/d"]}
+    stack = json.dumps({"version": "3.8", "services": {"db": service}, "volumes": {"data": None}})
+    deploy_stack = "stack deploy --resolve-image never --compose-file - plain"
+    manager.docker(deploy_stack, stdin=stack)
+    first = host_of(lab, "plain_db")
+    inside(lab, "plain_db", "echo written > /d/file; echo same > /container")
+    manager.docker(deploy_stack, stdin=stack)
+    assert inside(lab, "plain_db", "sleep 3; cat /container") == "same"
+
+    manager.docker("node", "update", "--availability", "drain", first.name)
+    eventually(lambda: host_of(lab, "plain_db").name != first.name, timeout=120)
+    assert inside(lab, "plain_db", "cat /d/file") == "written"
 
 
 def test_an_image_that_only_a_private_registry_has_is_read_before_its_first_task(lab, manager, up, cli_config):

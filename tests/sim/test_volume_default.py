@@ -1,5 +1,7 @@
 """Services without the label, as from a stack file or `docker service create`. The world checks each write."""
 
+import contextlib
+
 import pytest
 from msgspec.structs import replace
 
@@ -8,6 +10,7 @@ from swarm_agent.manager.volumes import records
 from swarm_agent.model import levels
 from swarm_agent.model.errors import FailedPrecondition, InvalidArgument
 from swarm_agent.model.objects import FeatureLevel, Service
+from swarm_agent.model.service.depends_on import STACK
 from swarm_agent.model.specs import Driver, Global, Mount, ServiceMode, VolumeOptions
 from swarm_agent.model.volume.volume_labels import LABEL
 from swarm_agent.model.volume.volumes import Volume
@@ -225,3 +228,37 @@ async def test_replicas_on_a_fixed_host_become_managed_without_a_restart_and_can
     await world.update("web", "files", label="shared", replicas=2, rollback="previous")
     host.kill_containers()
     await world.until(lambda: world.running("web") == ["host2", "host2"])
+
+
+@pytest.mark.parametrize(
+    ("source", "replicas", "label", "on", "is_refused"),
+    [
+        ("/srv/db", 1, "", [], True),
+        ("files", 2, "", [], True),
+        ("files", 1, "", [], False),
+        ("/run/docker.sock", 1, "", [], False),
+        ("/srv/db", 1, "local", [], False),
+        ("/srv/db", 1, "", ["node.labels.db==yes"], False),
+    ],
+)
+def test_a_stack_file_does_not_drop_the_constraint_that_keeps_a_service_with_its_data(
+    source, replicas, label, on, is_refused
+):
+    def in_stack(**options):
+        spec = spec_of("shop_db", replicas=replicas, **options)
+        mount = Mount(type="bind" if source.startswith("/") else "volume", source=source, target="/d")
+        template = replace(spec.task_template, container_spec=replace(spec.task_template.container, mounts=[mount]))
+        return replace(spec, task_template=template, labels={**spec.labels, STACK: "shop"})
+
+    def import_and_deploy(tx, rng):
+        imported = services.create_service(tx, in_stack(label="", on=["node.hostname==host2"]), rng)
+        with (
+            pytest.raises(InvalidArgument, match="would lose the constraint")
+            if is_refused
+            else contextlib.nullcontext()
+        ):
+            services.update_service(tx, imported.id, imported.version.index, in_stack(label=label, on=on), rng)
+        return tx.get(Service, imported.id).spec.task_template.placement.constraints
+
+    left = simulate(lambda world: world.store.update(lambda tx: import_and_deploy(tx, world.rng)))
+    assert left == (["node.hostname==host2"] if is_refused else on)

@@ -15,6 +15,7 @@ from msgspec.structs import replace
 
 from swarm_agent.access.ownership import Owners
 from swarm_agent.manager.predicates import mode_of, occupies_node
+from swarm_agent.manager.scheduler.mobility import is_on_every_host
 from swarm_agent.model.errors import InvalidArgument, concerning
 from swarm_agent.model.levels import V0_5, V0_11
 from swarm_agent.model.objects import Task
@@ -73,6 +74,36 @@ def check_default(view: Reader, spec: ServiceSpec) -> None:
         advice = f"give it a constraint on node.hostname, or label it {LABEL}={LOCAL} if the data may be lost"
         with concerning("Mounts"):
             raise InvalidArgument(f"{fact}; {advice}")
+
+
+def check_lost_host(view: Reader, spec: ServiceSpec, old: ServiceSpec) -> None:
+    """Raise InvalidArgument if a stack's service would leave the host of its unmanaged data, for no other place.
+
+    A stack file does not have the constraint that an import has added, so its deployment would remove it."""
+    rule = find_host_rule(old)
+    if not rule or find_host_rule(spec) or not _list_constraints(spec) <= _list_constraints(old):
+        return
+    is_of_stack_file = stack_in(spec.labels) and not follows_compose(spec.labels)
+    if not is_of_stack_file or spec.labels.get(LABEL) == LOCAL or not is_default_on(view):
+        return
+    if sources := sorted(_list_host_data(view, spec) & _list_host_data(view, old)):
+        fact = f"service {spec.name} would lose the constraint {rule}, and could start without the data in {sources[0]}"
+        advice = f"add the constraint to its file, or label it {LABEL}={LOCAL} if every host has that data"
+        with concerning("Placement"):
+            raise InvalidArgument(f"{fact}; {advice}")
+
+
+def _list_constraints(spec: ServiceSpec) -> set[str]:
+    placement = spec.task_template.placement
+    return {"".join(rule.split()) for rule in placement.constraints} if placement is not None else set()
+
+
+def _list_host_data(view: Reader, spec: ServiceSpec) -> set[str]:
+    """Return the host's folders and the unmanaged volumes that the service writes to."""
+    written = [mount for mount in spec.task_template.container.mounts if not mount.read_only]
+    folders = {mount.source for mount in written if mount.type == "bind" and not is_on_every_host(mount.source)}
+    unmanaged = [] if is_managed(spec.labels) else _list_unowned(view, spec)
+    return folders | {mount.source for mount in written if name_of(mount, spec.name, 1) in unmanaged}
 
 
 def list_sharers(view: Reader, spec: ServiceSpec, name: str) -> list[ServiceSpec]:

@@ -16,7 +16,12 @@ _ON_EVERY_HOST = ("/dev/", "/proc/", "/run/", "/sys/", "/tmp/", "/var/run/", "/e
 def host_folders(task: Task) -> list[str]:
     """The task's bind mounts that may have other files on another host."""
     paths = (posixpath.normpath(one.source) for one in task.spec.container.mounts if one.type == "bind")
-    return [path for path in paths if not f"{path}/".startswith(_ON_EVERY_HOST)]
+    return [path for path in paths if not is_on_every_host(path)]
+
+
+def is_on_every_host(path: str) -> bool:
+    """Return whether a host's path belongs to its system, and so holds no service's data."""
+    return f"{path}/".startswith(_ON_EVERY_HOST)
 
 
 def has_data(service: Service, task: Task) -> bool:

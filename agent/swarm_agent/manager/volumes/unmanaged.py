@@ -146,7 +146,7 @@ def on_declaration(view: Reader, service: Service) -> list[str]:
 
 
 def _warn_of_lost_host_rule(service: Service) -> list[str]:
-    """A stack file does not have the constraint that an import has added, so its deployment removes it."""
+    """Return the warning about an update that has removed the constraint on the host of the service's data."""
     rule = find_host_rule(service.previous_spec) if service.previous_spec is not None else ""
     written = [it.source for it in service.spec.task_template.container.mounts if it.source and not it.read_only]
     if not rule or not written or find_host_rule(service.spec):

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping
 from ..api.answers import Json
 from ..api.client import Client
 from ..api.errors import ApiError, ClientError, Kind
-from ..api.schema import BackupHealth, Backups, DataWarning, LevelReport, VolumeInfo
+from ..api.schema import BackupHealth, Backups, LevelReport, VolumeInfo
 from ..rules import levels
 from ..rules.remedies import Action
 
@@ -74,12 +74,6 @@ def read_backups(client: Client, name: str, **query: object) -> Backups:
 def list_owned_volumes(client: Client, node_id: str) -> list[VolumeInfo]:
     """Return the volumes whose data is on this node."""
     return [volume for volume in list_managed_volumes(client) if volume["NodeID"] == node_id]
-
-
-def list_drain_warnings(client: Client, node_id: str) -> list[str]:
-    """Return one warning for each volume that is not managed and that a drain of the node would leave behind."""
-    warnings: list[DataWarning] = client.find("/swarm-agent/v1/volume-warnings", node=node_id) or []
-    return [it["Text"] for it in warnings]
 
 
 def is_leaving(volume: VolumeInfo) -> bool:

@@ -186,7 +186,7 @@ def test_stacks_are_compatible_with_docker_stack_deploy(call: Call, first: Host,
     first.docker("stack", "deploy", "--detach=true", "-c", str(tmp_path / "shop.yml"), "shop")
     eventually(lambda: len(running(first, "shop_web")) == 2, timeout=120)
     told = call("swarm_stack", **given)
-    assert told["changed"] is False and "cannot compare" in str(told["warnings"]), told
+    assert told["changed"] is False, told
     assert {item["name"]: item["running"] for item in told["services"]} == {"shop_web": 2, "shop_store": 3}
     assert call("swarm_stack", name="shop", state="absent")["changed"] is True
     assert call("swarm_stack", name="shop", state="absent")["changed"] is False

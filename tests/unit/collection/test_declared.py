@@ -185,13 +185,13 @@ async def test_only_a_modules_own_versions_are_removed(swarm, module, kind):
         assert result["actions"] == [f"{action} {kind} key_v3"] and "key_v1, key_v2" in str(result["warnings"])
 
 
-async def test_a_switch_of_versioned_takes_effect_or_warns(swarm, module):
+async def test_a_switch_of_versioned_takes_effect_or_says_why_not(swarm, module):
     await module("swarm_secret", **BLOB, versioned=True)
     await module("swarm_secret", name="key", data="two")
     assert (await module("swarm_secret", **BLOB, versioned=True))["secret_name"] == "key_v2"
     assert is_quiet(await module("swarm_secret", **BLOB, versioned=True))
-    for options in ({"data": "two"}, {"state": "absent"}):
-        assert "key_v2" in str((await module("swarm_secret", name="key", **options))["warnings"])
+    assert "key_v2" in (await module("swarm_secret", name="key", data="two"))["msg"]
+    assert "key_v2" in str((await module("swarm_secret", name="key", state="absent"))["warnings"])
 
 
 async def test_a_stack_names_the_lone_service_that_it_replaces(swarm, module, stack):  # noqa: F811

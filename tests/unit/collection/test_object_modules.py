@@ -93,11 +93,15 @@ async def test_labels_change_in_place(swarm: Door, module: Module) -> None:
     assert again["changed"] is False
 
 
-async def test_an_unmanaged_secret_is_kept_with_a_warning(swarm: Door, module: Module) -> None:
+async def test_an_unmanaged_secret_is_compared_and_replaced_only_with_force(swarm: Door, module: Module) -> None:
     body = {"Name": "db_password", "Labels": {}, "Data": base64.b64encode(b"other").decode()}
     assert (await swarm.call("POST", "/secrets/create", body))[0] == 201
-    kept = await module("swarm_secret", **SECRET)
-    assert kept["changed"] is False and "cannot compare" in str(kept["warnings"])
+    before = await swarm.call("GET", "/secrets/db_password")
+    for check in (True, False):
+        assert "force: true" in (await module("swarm_secret", check=check, **SECRET))["msg"]
+        kept = await module("swarm_secret", check=check, name="db_password", data="other")
+        assert kept["changed"] is False and not kept.get("warnings")
+    assert await swarm.call("GET", "/secrets/db_password") == before
     assert (await module("swarm_secret", **SECRET, force=True))["actions"] == ["replaced secret db_password"]
 
 

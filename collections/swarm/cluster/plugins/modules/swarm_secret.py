@@ -24,7 +24,7 @@ extends_documentation_fragment:
 options:
   force:
     description:
-      - Whether to treat a secret with unknown content as changed.
+      - Whether to replace a secret that another tool has created. Without it, the task fails if the content differs.
     type: bool
     default: false
 seealso:

@@ -2,7 +2,7 @@
 
 The table of labels says which ones belong to the service, and which names are wrong. A label in the wrong place is
 refused, with two exceptions that deployed files may have: `labels` in a stack file, and a volume's labels. There it
-gets a warning, and the cluster refuses it unless the service already has it.
+gets a warning, and the cluster refuses it unless the service already has it. A route's guard is no exception.
 """
 
 from __future__ import annotations
@@ -11,10 +11,12 @@ from collections.abc import Iterable, Iterator
 from typing import Any
 
 from ..resources.blobs import list_naming_labels
+from ..resources.routes import HOST_LABEL
 from ..resources.service_values import with_label_options
 from ..rules.folders import SCRATCH
 from ..rules.label_rules import PREFIX, Place
 from ..rules.label_table import TABLE
+from ..rules.route_labels import GUARDS, split_label
 from .nodes import Findings, Node
 from .objects import Objects
 
@@ -26,7 +28,9 @@ def translate_labels(service: Node, objects: Objects) -> tuple[dict[str, str], d
     misplaced = {name: node for name, node in plain.items() if _is_for_the_service(name)}
     for name, node in misplaced.items():
         if objects.stack_file:
-            if name not in own or own[name].value != node.value:
+            if name not in own and HOST_LABEL in own and split_label(name)[1] in GUARDS:
+                findings.refuse(node, f"label {name} guards nothing here; put it under deploy.labels")
+            elif name not in own or own[name].value != node.value:
                 findings.warn(node, f"label {name} has no effect here; put it under deploy.labels")
         elif own.setdefault(name, plain.pop(name)).value != node.value:
             findings.refuse(node, f"deploy.labels gives the label {name} another value; remove one of them")

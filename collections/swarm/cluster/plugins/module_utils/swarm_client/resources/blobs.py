@@ -3,8 +3,8 @@
 The API cannot change content and never returns a secret's content. This has two consequences:
 
 * A label stores a slow, salted hash of a secret's content. An attacker who can list secrets needs as long to guess the
-  content as to crack a password. community.docker stores a hash of its own. The content of a secret with neither
-  counts as correct unless `force` is set.
+  content as to crack a password. community.docker stores a hash of its own. A manager compares a secret with neither,
+  and only `force` replaces it.
 * New content needs a new object. Without `versioned`, an unused object is replaced, and a change to a used one is
   refused. With `versioned`, objects are named NAME_v1, NAME_v2, … and the newest holds the declared content. Services
   switch to it one by one, and old versions are removed once they are unused.
@@ -19,10 +19,11 @@ import re
 import secrets
 from collections.abc import Mapping
 from dataclasses import dataclass
+from typing import Any
 
 from ..api.answers import Json
-from ..api.client import by_name
-from ..api.errors import ClientError
+from ..api.client import Client, by_name
+from ..api.errors import ApiError, ClientError
 from ..api.parts import labels_of
 from ..rules.route_labels import split_label
 from ..rules.values import texts
@@ -65,6 +66,25 @@ def compare(kind, found, data):
     if not re.fullmatch(r"[0-9a-f]{16}:[0-9a-f]{64}", label):
         return UNKNOWN
     return SAME if hmac.compare_digest(fingerprint(data, label.partition(":")[0]), label) else DIFFERENT
+
+
+def has_fingerprint(secret: Any) -> bool:
+    return CONTENT_LABEL in labels_of(secret)
+
+
+def has_content(client: Client, secret: Any, data: bytes) -> bool:
+    """Ask a manager whether a secret has this content. Raises ClientError.
+
+    An update refuses other content before it checks the version. This one names a past version, so it never writes."""
+    spec = {**secret["Spec"], "Data": base64.b64encode(data).decode()}
+    try:
+        client.post(f"/secrets/{secret['ID']}/update", spec, version=secret["Version"]["Index"] - 1)
+    except ApiError as error:
+        if error.status == 400:
+            return False
+        if not error.conflict:
+            raise
+    return True
 
 
 def _select_records(found: Json) -> dict[str, str]:
@@ -218,14 +238,13 @@ class Blobs:
         if wanted.versioned and is_shared_version and meant == wanted.name:
             state = DIFFERENT  # only a later version takes the name back from the plain object
         if not wanted.versioned and state == SAME and meant != name:
-            self.declaration.warnings.append(
+            raise ClientError(
                 f"services that name {self.kind} {name} get the newer {meant}, and not this content. "
                 f"Set versioned: true, or remove the versions."
             )
-        if state == UNKNOWN and not wanted.force:
-            self.declaration.warnings.append(
-                f"secret {name} was left unchanged: this module did not create it and cannot compare its content. "
-                f"Set force: true to treat the content as changed."
+        if state == UNKNOWN and not wanted.force and not has_content(self.declaration.client, newest, wanted.data):
+            raise ClientError(
+                f"secret {name} has other content, and this module did not create it. Set force: true to replace it."
             )
         if state == DIFFERENT or (state == UNKNOWN and wanted.force):
             if not wanted.versioned:

@@ -17,19 +17,19 @@ from ...resources.routes import HOST_LABEL, ROUTER_LABEL
 from ...rules.address_ranges import find_ranges
 from ...rules.findings import Finding
 from ...rules.proxy_guards import ProxyGuard, list_proxy_guards
-from ...rules.route_labels import GUARDS, NONE, group_by_route
+from ...rules.route_labels import GUARDS, NONE
 from ...rules.subnets import DEFAULT_POOL, DEFAULT_START
 from ..changes import Plan
 from ..desired import Desired
 from ..state import State
-from ..traffic.guards import OPEN
+from ..traffic.guards import OPEN, list_routes
 
 _ALLOW, _BASIC_AUTH, _FORWARD_AUTH = GUARDS
 _PREFIX = "swarm.http."
 _SWITCHED_ON = ("on", "true")
 
 
-class _Route(NamedTuple):
+class _Address(NamedTuple):
     """One host name of a route that leads to the tasks."""
 
     service: str
@@ -49,7 +49,7 @@ class _Route(NamedTuple):
         return "" if self.strips else self.path
 
     def name_label(self, guard: str) -> str:
-        return guard.replace(_PREFIX, f"{_PREFIX}routes.{self.name}.") if self.name else guard
+        return _name_label(self.name, guard)
 
     def mentions(self, guard: str) -> bool:
         """Return whether its labels set such a guard or turn it off. One kind of login stands in for the other."""
@@ -69,7 +69,7 @@ def check_guard_gaps(desired: Desired, state: State, plan: Plan) -> Iterator[Fin
 
 def find_gaps(own: dict[str, ServiceSpec], everywhere: list[ServiceSpec], state: State) -> Iterator[Finding]:
     """Yield the gaps of a stack's services. Another stack's service may be their proxy, or define its middlewares."""
-    routes = [route for name, spec in own.items() for route in _list_routes(name, labels_of(spec))]
+    routes = [route for name, spec in own.items() for route in _list_addresses(name, labels_of(spec))]
     yield from _check_inner_routes(routes, state)
     yield from _check_other_names(routes)
     definitions = {label: text for spec in everywhere for label, text in _merge_labels(spec).items()}
@@ -84,40 +84,39 @@ def _ask(subject: str, fact: str, remedy: str) -> Finding:
     return Finding(OPEN, subject, fact, remedy, ignores_flag=True, is_lasting=True)
 
 
-def _list_routes(service: str, labels: dict[str, str]) -> Iterator[_Route]:
-    groups = group_by_route(labels)
-    for name, names in groups.items():
-        own = {label: labels[full].strip() for label, full in names.items()}
-        values = {label: labels[full].strip() for label, full in groups[""].items()} | own
-        if own.get("swarm.http.redirect", "").startswith("http"):
-            continue
-        path, port = own.get("swarm.http.path", "").rstrip("/"), values.get("swarm.http.port", "")
-        strips = own.get("swarm.http.strip_path") in _SWITCHED_ON
+def _list_addresses(service: str, labels: dict[str, str]) -> Iterator[_Address]:
+    for route in list_routes(labels):
+        values = {label: labels[full].strip() for label, full in route.names.items()}
+        strips = labels.get(_name_label(route.name, "swarm.http.strip_path")) in _SWITCHED_ON  # it is not inherited
         guards = {guard: values[guard] for guard in GUARDS if guard in values}
-        for host in values.get(HOST_LABEL, "").replace(",", " ").lower().split():
-            yield _Route(service, name, host, path, port, strips, guards)
+        for host in route.hosts:
+            yield _Address(service, route.name, host, route.path, values.get("swarm.http.port", ""), strips, guards)
+
+
+def _name_label(route: str, label: str) -> str:
+    return label.replace(_PREFIX, f"{_PREFIX}routes.{route}.") if route else label
 
 
 def _is_below(path: str, prefix: str) -> bool:
     return f"{path}/".startswith(f"{prefix}/")
 
 
-def _find_serving(routes: list[_Route], host: str, path: str) -> _Route | None:
+def _find_serving(routes: list[_Address], host: str, path: str) -> _Address | None:
     matching = [it for it in routes if it.host == host and _is_below(path, it.path)]
     return max(matching, key=lambda it: len(it.path), default=None)
 
 
-def _list_skipped(guarded: _Route, other: _Route) -> list[str]:
+def _list_skipped(guarded: _Address, other: _Address) -> list[str]:
     return [guard for guard, value in guarded.guards.items() if value != NONE and not other.mentions(guard)]
 
 
-def _describe_gap(route: _Route, guard: str, fact: str) -> Finding:
+def _describe_gap(route: _Address, guard: str, fact: str) -> Finding:
     label = route.name_label(guard)
     remedy = f"Give the service the label {label}, with the value none if the route should be open."
     return _ask(f"{route.service}:{label}", fact, remedy)
 
 
-def _check_inner_routes(routes: list[_Route], state: State) -> Iterator[Finding]:
+def _check_inner_routes(routes: list[_Address], state: State) -> Iterator[Finding]:
     """A route below a guarded one takes its requests. A login service must be open, or nobody could sign in."""
     for inner in (it for it in routes if it.path):
         outer = _find_serving(routes, inner.host, inner.path.rpartition("/")[0])
@@ -131,14 +130,14 @@ def _check_inner_routes(routes: list[_Route], state: State) -> Iterator[Finding]
             yield _describe_gap(inner, guard, fact)
 
 
-def _asks(route: _Route, service: str, state: State) -> bool:
+def _asks(route: _Address, service: str, state: State) -> bool:
     """Return whether the service is the route's login service."""
     address = route.guards.get(_FORWARD_AUTH, "")
     named = address.split("://")[-1].partition("/")[0].partition(":")[0]
     return service in (named, state.to_full_name(named))
 
 
-def _check_other_names(routes: list[_Route]) -> Iterator[Finding]:
+def _check_other_names(routes: list[_Address]) -> Iterator[Finding]:
     """A guard covers only the host names of its route, but the tasks serve the same path under every name."""
     hosts_of_routes = {(it.service, it.name, it.host) for it in routes}
     for guarded, other in product([it for it in routes if it.guards], routes):
@@ -181,7 +180,7 @@ def _list_router_subnets(state: State) -> list[IPv4Network]:
 
 
 def _check_proxy_guard(
-    service: str, guard: ProxyGuard, routes: list[_Route], relayed: list[IPv4Network]
+    service: str, guard: ProxyGuard, routes: list[_Address], relayed: list[IPv4Network]
 ) -> Iterator[Finding]:
     subject, label = f"{service}:{guard.source}", _BASIC_AUTH if guard.is_login else _ALLOW
     if routes and not any(route.mentions(label) for route in routes):

@@ -12,6 +12,7 @@ from ..checking import find_contested_names
 from ..deployment import Deployment
 from ..moving.move import Move
 from ..moving.planning import plan_with_move
+from ..plan.foreign_secrets import check_foreign_secrets
 from ..reading import read_state
 from ..reviewing import Review, check_plan
 from ..rollout.lock import Lock
@@ -60,6 +61,7 @@ def plan_release(deployment: Deployment, own_entry: str = "") -> Release:
     state, plan, move = plan_with_move(client, desired, state, options)
     if options.uses_key and (contested := find_contested_names(client, state.stack, plan)):
         state, plan, move = plan_with_move(client, desired, replace(state, contested_names=contested), options)
+    plan.findings += check_foreign_secrets(client, desired, state, options)
     outcome.plan = plan
     check_plan(Review(client, deployment.services, desired, state, options, plan), deployment.consent, outcome.warnings)
     outcome.allowed += [finding for finding in plan.findings if finding.is_allowed]

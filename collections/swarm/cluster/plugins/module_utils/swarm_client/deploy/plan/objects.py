@@ -124,21 +124,12 @@ def _check_volume_settings(short: str, mount: Json, desired: Desired, state: Sta
         yield Finding(NOT_APPLIED, name, desired.prefix_place(short, "Mounts", text))
 
 
-def _plan_blob(kind: str, key: str, desired: Desired, state: State, options: Options, plan: Plan) -> str:
-    """Plan a secret or config, and return its name in the cluster.
-
-    Content cannot change, so new content gets the next of the names NAME_v1, NAME_v2, … Stacks that give the same name
-    share the numbers, but each project has its own versions."""
+def choose_version(kind: str, key: str, desired: Desired, state: State, options: Options) -> tuple[Blob, str]:
+    """Return the stored object that may have a secret's or config's declared content, and how the two compare."""
     entry = desired.get_blobs(kind)[key]
-    if entry["external"]:
-        return _resolve_blob(kind, entry["name"], state)
     data, templating = base64.b64decode(desired.contents[f"{kind}s/{key}"]), "golang" if entry["template"] else ""
-    versions: list[tuple[int, Blob]] = [
-        (0, {}),
-        *blobs.versions(entry["name"], state.blobs[kind].values(), state.stack),
-    ]
     is_usable = _is_shared_version if desired.stack_file else _is_own_version
-    own = [it for it in versions if is_usable(kind, it[1], state)]
+    own = [it for it in _list_versions(kind, entry["name"], state) if is_usable(kind, it[1], state)]
     newest = own[-1][1] if options.versioned else state.blobs[kind].get(entry["name"], {})
 
     def compare(version: Blob) -> str:
@@ -150,7 +141,24 @@ def _plan_blob(kind: str, key: str, desired: Desired, state: State, options: Opt
     older = [it for _number, it in own[:-1] if it and options.versioned]
     running = [it for it in older if blobs.users_of(kind, it, state.services.values())]
     newest = next((it for it in running if compare(it) == blobs.SAME), newest)
-    verdict, place = compare(newest), desired.places[f"{kind}s/{key}"]
+    return newest, compare(newest)
+
+
+def _list_versions(kind: str, name: str, state: State) -> list[tuple[int, Blob]]:
+    return [(0, {}), *blobs.versions(name, state.blobs[kind].values(), state.stack)]
+
+
+def _plan_blob(kind: str, key: str, desired: Desired, state: State, options: Options, plan: Plan) -> str:
+    """Plan a secret or config, and return its name in the cluster.
+
+    Content cannot change, so new content gets the next of the names NAME_v1, NAME_v2, … Stacks that give the same name
+    share the numbers, but each project has its own versions."""
+    entry = desired.get_blobs(kind)[key]
+    if entry["external"]:
+        return _resolve_blob(kind, entry["name"], state)
+    data, templating = base64.b64decode(desired.contents[f"{kind}s/{key}"]), "golang" if entry["template"] else ""
+    versions, place = _list_versions(kind, entry["name"], state), desired.places[f"{kind}s/{key}"]
+    newest, verdict = choose_version(kind, key, desired, state, options)
     name = f"{entry['name']}_v{versions[-1][0] + 1}" if options.versioned else entry["name"]
     if verdict != blobs.DIFFERENT:
         name = newest["Spec"]["Name"]
@@ -170,12 +178,6 @@ def _plan_blob(kind: str, key: str, desired: Desired, state: State, options: Opt
     elif blobs.own_labels(newest) != entry["labels"]:
         relabel = RelabelBlob(kind, name, newest, entry["labels"])
         plan.changes += [] if relabel in plan.changes else [relabel]  # two keys may have one name
-    if verdict == blobs.UNKNOWN:
-        text = (
-            f"{place}: secret {name} was left unchanged, so this value is ignored: a deployment cannot compare the "
-            f"content of a secret that another tool has created. To use the value, give the secret another name."
-        )
-        plan.warn(NOT_APPLIED, name, text)
     return name
 
 

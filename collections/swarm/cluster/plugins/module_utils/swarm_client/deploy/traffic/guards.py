@@ -67,7 +67,7 @@ def _describe_losses(change: DeclareService, lost: dict[str, str]) -> list[Findi
 def list_guarded_ports(labels: Mapping[str, str]) -> set[int]:
     """Return the tasks' ports to which a guarded route leads."""
     ports = set()
-    for route in _list_routes(labels):
+    for route in list_routes(labels):
         text = labels.get(route.names.get(ROUTED_PORT, ""), "").strip()
         if route.hosts and any(labels[route.names[kind]] != NONE for kind in GUARDS if kind in route.names):
             ports.add(int(text) if text.isdecimal() else ANY_PORT)
@@ -147,7 +147,7 @@ def _list_effective_guards(spec: ServiceSpec) -> Table:
 def _list_mentioned_guards(spec: ServiceSpec) -> Table:
     """Return the table with the guards that a label turns off. One kind of login stands in for the other."""
     labels, table = labels_of(spec), Table()
-    for route in _list_routes(labels):
+    for route in list_routes(labels):
         guards = {kind: route.names[kind] for kind in GUARDS if kind in route.names}
         for login in _LOGINS & guards.keys():
             if labels[guards[login]] != NONE:
@@ -171,24 +171,25 @@ def find_guards(table: Table, host: str, path: str) -> Guards | None:
 def build_guard_table(spec: ServiceSpec) -> Table:
     labels = labels_of(spec)
     table: Table = {}
-    for route in _list_routes(labels):
+    for route in list_routes(labels):
         names = route.names
         guards = {kind: names[kind] for kind in GUARDS if kind in names and labels[names[kind]] != NONE}
         table |= {(host, route.path): guards for host in route.hosts}
     return table
 
 
-class _Route(NamedTuple):
+class Route(NamedTuple):
+    name: str  # "" for the first one
     hosts: list[str]
     path: str
     names: dict[str, str]  # the full names of its own and its inherited labels
 
 
-def _list_routes(labels: Mapping[str, str]) -> Iterator[_Route]:
+def list_routes(labels: Mapping[str, str]) -> Iterator[Route]:
     """Yield the routes that lead to the tasks."""
     routes = group_by_route(labels)
-    for own in routes.values():
+    for route, own in routes.items():
         values = {label: labels[name] for label, name in own.items()}
         if not values.get("swarm.http.redirect", "").startswith("http"):
             hosts = values.get(HOST_LABEL, labels.get(HOST_LABEL, "")).replace(",", " ").lower().split()
-            yield _Route(hosts, values.get("swarm.http.path", "").rstrip("/"), routes[""] | own)
+            yield Route(route, hosts, values.get("swarm.http.path", "").rstrip("/"), routes[""] | own)

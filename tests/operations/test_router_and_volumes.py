@@ -86,7 +86,7 @@ def note(host, volume):
 
 def test_volumes_move_with_the_playbooks_and_keep_their_node_in_the_cluster(lab, first, tmp_path):
     command = ("sh", "-c", "test -e /d/note || hostname > /d/note; exec sleep 1d")
-    create(first, "db", "--label", "swarm.volumes=managed", "--mount", "source=kept,target=/d", command=command)
+    create(first, "db", "--mount", "source=kept,target=/d", command=command)
     written = note(lab.host(running(first, "db")[0]["node"]), "kept")
     module(tmp_path, "swarm_volume", name="kept", node="host2")
     assert note(lab.host("host2"), "kept") == written

@@ -183,7 +183,7 @@ swarm_variables:
     old_name: cluster_settings
     description: >-
       Cluster settings, as parameters of M(swarm.cluster.swarm_cluster), such as
-      C({acme_contact: [ops@example.com], managed_volumes: true}). Omitted settings stay as they are. Managers on
+      C({acme_contact: [ops@example.com], access_log: true}). Omitted settings stay as they are. Managers on
       very slow hosts need a longer election timeout, such as C({election_tick: 100, heartbeat_tick: 10}). A key here
       overrides a variable for the same setting.
     type: dict

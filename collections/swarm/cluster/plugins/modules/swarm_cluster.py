@@ -313,7 +313,8 @@ options:
     version_added: 0.7.0
   managed_volumes:
     description:
-      - Whether new services get the label C(swarm.volumes=managed) if they have one replica or a volume for each slot.
+      - Whether services get the label C(swarm.volumes=managed) if they have one replica or a volume for each slot.
+        A cluster without this setting gives them the label.
     type: bool
     version_added: 0.5.0
   keep_moved_volumes:
@@ -338,11 +339,10 @@ EXAMPLES = r"""
     advertise_addr: 10.77.0.11
     task_history_limit: 5
 
-- name: Configure HTTPS and volumes
+- name: Configure HTTPS
   swarm.cluster.swarm_cluster:
     acme_contact: [ops@example.com]
     trusted_proxies: [10.77.0.0/28]
-    managed_volumes: true
 
 - name: Encrypt all traffic between the hosts
   swarm.cluster.swarm_cluster:

@@ -182,7 +182,7 @@ class ProjectPreviews(Declaration):
         try:
             return previews.read_login(self.client, project)
         except ApiError as error:
-            if error.status != 404:
+            if not error.is_absence:
                 raise
             return None
 

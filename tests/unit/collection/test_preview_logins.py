@@ -38,7 +38,7 @@ async def set_up(shop, ci, monkeypatch):
     monkeypatch.setattr("swarm_agent.manager.previews.seeding.choose_backups", lambda *_: [])
     await shop.door.store.update(lambda tx: tx.create(Issuers(id=Issuers.ID)))
     await change_grant(ci, stacks=["shop-previews"])
-    shop.write(1, labels=MAIN_ROUTE)
+    shop.write(1, labels=MAIN_ROUTE, restart="always")
 
 
 def list_routes(shop, stack):

@@ -65,6 +65,8 @@ def _ask_before_sharing(desired: Desired, state: State) -> Iterator[Finding]:
             f"{folder['place']}: each replica has its own copy of {path}, which loses what it writes. They would share "
             f"volume {folder['volume']}, and so move to one host"
         )
+        if folder["behind"]:
+            fact += ". The volume keeps the copy's files that git ignores, which later deployments do not update"
         remedy = f"If they only read it, add :ro. To keep the copies, add the label `swarm.volumes.{CONTENT}: {path}`."
         yield Finding(NEW_VOLUME, folder["volume"], fact, remedy)
 

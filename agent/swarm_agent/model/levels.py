@@ -30,7 +30,8 @@ lowers it. Whatever an older agent would drop or misread is used only from its l
 | | | the aftermath of a failed release; answer checks during a disturbed site |
 | | | the reasons of waits as fields |
 | | | the usage history; default backups; the checks of tags; the failed images of deployments |
-| 9 | 0.11 | safe defaults |
+| 9 | 0.11 | the login and the recorded isolation of previews; encryption for public hosts; managed volumes by default |
+| | | the labels of reversible updates and of services without `restart`; the end mark of a process's output |
 """
 
 from __future__ import annotations

@@ -262,3 +262,31 @@ def test_a_stack_file_does_not_drop_the_constraint_that_keeps_a_service_with_its
 
     left = simulate(lambda world: world.store.update(lambda tx: import_and_deploy(tx, world.rng)))
     assert left == (["node.hostname==host2"] if is_refused else on)
+
+
+@simulated
+async def test_services_that_name_their_hosts_start_on_the_volumes_that_are_there(world):
+    world.unchecked.add("data")
+    for number in (1, 2):
+        world.hosts[f"host{number}"].disk.data["data"] = number
+    await world.wait(10)
+    for number in (1, 2):
+        host = await world.start(f"member{number}", "data", label="", on=[f"node.hostname==host{number}"])
+        assert host.name == f"host{number}"
+
+
+@simulated
+async def test_a_renamed_database_does_not_start_beside_its_old_self(world):
+    async def create(name, *args):
+        spec = spec_of(name, "data", label="")
+        container = replace(spec.task_template.container, image="postgres:17", args=list(args))
+        spec = replace(spec, task_template=replace(spec.task_template, container_spec=container))
+        await world.store.update(lambda tx: services.create_service(tx, spec, world.rng))
+
+    await create("db")
+    with pytest.raises(InvalidArgument, match="databases store and db"):
+        await create("store")
+    await create("dump", "sh", "-c", "pg_dump")
+    await world.remove("db")
+    await create("store")
+    await world.until(lambda: world.running("store"))

@@ -35,7 +35,7 @@ from swarm_agent.model.volume.volume_labels import (
     name_of,
     suits_default,
 )
-from swarm_agent.model.volume.volumes import Volume
+from swarm_agent.model.volume.volumes import HostVolumes, Volume
 from swarm_agent.store.view import Reader
 
 from . import levels
@@ -61,6 +61,8 @@ def takes_default(view: Reader, spec: ServiceSpec) -> bool:
     """Return whether the volumes of a service without the label can become managed now, with no task in the way."""
     if not _asks_for_default(view, spec) or any(_find_conflicts(view, spec)):
         return False
+    if find_host_rule(spec) and any(_count_copies(view, name) > 1 for name in _list_unowned(view, spec)):
+        return False  # its constraint has chosen one of them, and other services may have chosen the others
     # After a scale-down, the surplus tasks still stop on other hosts.
     return all(len(_list_nodes(view, name)) <= 1 for name in _list_unowned(view, spec))
 
@@ -166,6 +168,11 @@ def _list_unowned(view: Reader, spec: ServiceSpec) -> list[str]:
     names = sorted({name_of(mount, spec.name, 1) for mount in local_mounts(spec.task_template)} - {""})
     unowned = [name for name in names if not any(volume.node_id for volume in view.find(Volume, volume=name))]
     return [name for name in unowned if not Owners(view).has_driver(name)]
+
+
+def _count_copies(view: Reader, name: str) -> int:
+    reported = (found for host in view.find(HostVolumes, volume=name) for found in host.report.volumes)
+    return sum(found.name == name and found.exists for found in reported)
 
 
 def _list_nodes(view: Reader, name: str) -> set[str]:

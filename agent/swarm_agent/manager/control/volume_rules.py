@@ -13,7 +13,7 @@ from swarm_agent.model.levels import V0_5
 from swarm_agent.model.objects import Node
 from swarm_agent.model.service.extensions import follows_compose, read_duration
 from swarm_agent.model.service.runs import stack_in
-from swarm_agent.model.specs import ServiceSpec
+from swarm_agent.model.specs import Mount, ServiceSpec
 from swarm_agent.model.volume.kept_folders import covers, is_kept, kept_mounts
 from swarm_agent.model.volume.volume_labels import (
     ABANDON,
@@ -35,6 +35,7 @@ from swarm_agent.model.volume.volumes import Volume, VolumeState
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
 from swarm_client.rules.folders import SCRATCH, clean_path
+from swarm_client.rules.programs import recognise_program
 
 from . import levels
 from .volume_defaults import list_sharers
@@ -81,6 +82,8 @@ def check_service(view: Reader, spec: ServiceSpec) -> None:
         _check_names(spec)
     if value != SHARED and count_at_once(spec) > 1:
         _check_writers(view, spec)
+    if value == MANAGED and not follows_compose(spec.labels):  # a deployment has its own check
+        _check_second_database(view, spec)
     if REPLICATED in spec.labels:
         _check_replicated(spec)
 
@@ -123,6 +126,32 @@ def _check_writers(view: Reader, spec: ServiceSpec) -> None:
                 f"database; put {{{{.Task.Slot}}}} in its name to give each its own, or label the service "
                 f"{LABEL}={SHARED}; for a volume on each host, as in Swarm, label all its services {LABEL}={LOCAL}"
             )
+
+
+def _check_second_database(view: Reader, spec: ServiceSpec) -> None:
+    """Refuse a database on the files of one that runs, as after a rename in a stack file. The volume would bring both
+    to one host. A service with another command, such as a dump, is no second server."""
+    for mount in _list_database_mounts(spec):
+        name = name_of(mount, spec.name, 1)
+        for other in list_sharers(view, spec, name):
+            folders = {(name_of(it, other.name, 1), clean_path(it.target)) for it in _list_database_mounts(other)}
+            if (name, clean_path(mount.target)) in folders and _read_command(other) == _read_command(spec):
+                raise InvalidArgument(
+                    f"the databases {spec.name} and {other.name} would both write to volume {name}; after a rename, "
+                    f"remove {other.name} first, as --prune does; for a volume on each host, label both {LABEL}={LOCAL}"
+                )
+
+
+def _list_database_mounts(spec: ServiceSpec) -> list[Mount]:
+    """Return the volumes that a service writes to, if it has replicas of a well-known database."""
+    written = [mount for mount in local_mounts(spec.task_template) if not mount.read_only]
+    program = recognise_program(spec.labels, [spec.task_template.container.image])
+    has_replicas = spec.mode.replicated is not None and count_at_once(spec) > 0
+    return written if has_replicas and program is not None and program.is_database else []
+
+
+def _read_command(spec: ServiceSpec) -> list[str]:
+    return [*spec.task_template.container.command, *spec.task_template.container.args]
 
 
 def _is_released(volume: Volume) -> bool:

@@ -42,3 +42,23 @@ def test_a_merge_removes_the_env_file_from_a_folder_that_has_become_a_site(world
     assert world.deploy() == "" and ".env" in world.files()
     world.edit("index.html", "hello")
     assert world.deploy() == "" and sorted(world.files()) == ["index.html", "page"]
+
+
+def test_a_site_loses_its_env_file_also_if_git_has_begun_to_ignore_it(world):
+    world.edit(".env", "PASSWORD=hunter2")
+    world.deploy()
+    for name, text in {"index.html": "hello", ".gitignore": ".env"}.items():
+        world.edit(name, text)
+    subprocess.run(["git", "init", "-q"], cwd=world.folder, check=True)
+    assert world.deploy() == "" and sorted(world.files()) == ["index.html", "page"]
+
+
+def test_a_reader_gets_no_config_at_a_path_that_its_volume_lacks(world):
+    """The engine cannot create a mount point in a read-only volume."""
+    for name, text in {"artisan": "", ".env": "PASSWORD=hunter2", ".gitignore": ".env"}.items():
+        world.edit(name, text)
+    subprocess.run(["git", "init", "-q"], cwd=world.folder, check=True)
+    readers = {"front": "./www:/usr/share/nginx/html:ro", "mail": "./www:/www:ro"}
+    world.services = {"web": REPLICAS, **{name: {"image": "i", "volumes": [it]} for name, it in readers.items()}}
+    changes = world.plan().services
+    assert [name for name, it in changes.items() if container_of(it.spec).get("Configs")] == ["web"]

@@ -142,7 +142,9 @@ class LocalPaths:
             self._add_gap(item, service, target, folder.path, text, is_odd=True)
         if folder.has_volume:
             mounts = [self._make_volume_mount(folder, target, item, service), *nested]
-            env_files = [os.path.join(folder.source, DOT_ENV)] if self._needs_ignored_env_file(folder) else []
+            # The engine cannot create a mount point in a read-only volume.
+            gets_env_file = not item["read_only"] and self._needs_ignored_env_file(folder)
+            env_files = [os.path.join(folder.source, DOT_ENV)] if gets_env_file else []
             return mounts, self._add_overlays(folder, item, service, env_files)
         stand_ins = [it for it in self._objects.project.stand_ins if is_inside(it, folder.source)]
         if not inner and not any(list_files(folder.source)):
@@ -186,6 +188,17 @@ class LocalPaths:
                 wanted |= set(shown) - served.withheld
         self._absent.update((top.source, path) for path in withheld - wanted)
         return {os.path.relpath(path, top.source) for path in withheld - wanted}
+
+    def _is_withheld(self, path: str, users: list[Folder]) -> bool:
+        """Return whether no mount of these folders may show a file that is not sent anyway."""
+        project, verdicts = self._objects.project, []
+        for folder in (it for it in users if is_inside(path, it.source) and os.path.isfile(path)):
+            for name, item in folder.uses:
+                service = project.document["services"][name]
+                served = ServedMount(project, service, item, folder.source)
+                served.review([path], _list_covered_targets(service, item.get("target")))
+                verdicts.append(path in served.withheld)
+        return bool(verdicts) and all(verdicts)
 
     def _add_overlays(self, folder: Folder, item: Node, service: Node, env_files: list[str]) -> list[Json]:
         """Return the configs on top of a volume or an image: these env files, and empty ones over withheld files."""
@@ -236,6 +249,9 @@ class LocalPaths:
             env_files = [DOT_ENV] if DOT_ENV in selection.behind and self.folders.gets_env_file(root) else []
             dropped = self._drop_withheld_files(root, users, [*selection.paths, *env_files])
             selection.paths = [path for path in selection.paths if path not in dropped]
+            self._absent.update((root.source, os.path.join(root.source, path)) for path in env_files)
+            # The volume would keep its copy of a file that stays behind.
+            selection.behind = [it for it in selection.behind if not self._is_withheld(f"{root.source}/{it}", users)]
             if selection.paths:
                 inner = [os.path.relpath(it.source, root.source) for it in self.folders.list_inner_roots(root)]
                 files = MergedFiles.from_paths(root.source, selection.paths, inner, find_mask(self._request.folder))

@@ -18,6 +18,12 @@ from .nodes import Node, suggest_word
 from .project import Project
 
 _BRIDGE_OPTION = "com.docker.network.bridge."
+_BRIDGE_LIMITS = {
+    "enable_icc": (("true", "t", "1"), "give the services separate networks"),
+    "enable_ip_masquerade": (("true", "t", "1"), "write internal: true"),
+    "host_binding_ipv4": (("0.0.0.0", "::"), "write the address in each port"),
+}
+"""The options that restrict access: the values that do not, and what a project can do instead."""
 
 
 class Objects:
@@ -89,7 +95,7 @@ class Objects:
         options = {}
         for name, node in entry["driver_opts"].items():
             if name.startswith(_BRIDGE_OPTION) and not self.stack_file:
-                self.findings.warn(node, "ignored: the network is an overlay network")
+                self._drop_bridge_option(name.removeprefix(_BRIDGE_OPTION), node)
             else:
                 options[name] = node.value or ""
         subnets = [
@@ -103,6 +109,13 @@ class Objects:
             **({"ipv6": True} if entry["enable_ipv6"] else {}),
             **({"subnets": subnets} if subnets else {}),
         }
+
+    def _drop_bridge_option(self, name: str, node: Node) -> None:
+        open_values, remedy = _BRIDGE_LIMITS.get(name, ((), ""))
+        if remedy and str(node.value).lower() not in open_values:
+            self.findings.refuse(node, f"an overlay network cannot enforce this limit; remove the option, and {remedy}")
+        else:
+            self.findings.warn(node, "ignored: the network is an overlay network")
 
     def add_reference(self, kind: str, item: Node) -> dict[str, Any]:
         """Add a secret or config that a service uses, and return the service's reference to it."""

@@ -103,6 +103,16 @@ def test_a_worker_without_restart_outlives_its_host():
     tell(story)
 
 
+def test_a_rollback_restores_a_worker_that_is_never_restarted():
+    async def story(shop):
+        for image in ("app:1-0", "app:2-0"):
+            await shop.deploy(worker=WORKER | {"image": image, "restart": "no"})
+        await shop.type("rollback --yes")
+        assert [it.version.number for it in shop.programs.select(STACK, "worker")] == [1]
+
+    tell(story)
+
+
 def test_the_failure_of_a_new_seed_does_not_run_the_old_one():
     async def story(shop):
         await shop.deploy(seed=SEED, worker=WORKER)

@@ -14,12 +14,12 @@ from swarm_cli.session import Session
 from swarm_client.api.answers import Json
 from swarm_client.api.errors import ClientError
 from swarm_client.api.parts import image_of, labels_of, spec_of
-from swarm_client.api.schema import KeptService, ServiceSpec
+from swarm_client.api.schema import KeptService, Service, ServiceSpec
 from swarm_client.deploy.changes import NO_IMAGE, NOT_APPLIED, DeclareService, Plan
 from swarm_client.deploy.checking import ask_cluster
 from swarm_client.deploy.checks import comebacks, databases, hosts_in_use, uploads
 from swarm_client.deploy.checks.variables import OLD_VALUE
-from swarm_client.deploy.data import folder_reading, new_volumes
+from swarm_client.deploy.data import folder_reading, merges, new_volumes
 from swarm_client.deploy.data.backup_plans import advise_data_restore, advise_rollback_with_data
 from swarm_client.deploy.deployed import read_deployed
 from swarm_client.deploy.desired import prefix_service
@@ -158,7 +158,9 @@ def _roll_back(session: Session, options: argparse.Namespace, output: Output, re
         retreat.finish(move)
     output.warn([*jobs, *([] if move.site_works else move.lines)])
     restored = [it for it in stack.listed() if stack.short(it) in plan.needs]
-    output.warn(folder_reading.check_merged_files(stack.client, stack.name, restored))
+    if differences := folder_reading.check_merged_files(stack.client, stack.name, restored):
+        _require_merged_files(retreat, stack.name, restored)
+        output.warn(differences)
     output.warn(await_spares(stack.client, changing.state, options.timeout, tell=output.line))
     if routed := {it["Spec"]["Name"] for it in restored if HOST_LABEL in labels_of(it)}:
         outcome.urls = await_urls(stack.client, routed, tell=output.line)
@@ -199,6 +201,16 @@ def _end_failure(
     if is_repair:
         recorder.is_whole, recorder.aftermath = True, history.DOWN if move.site_is_doubtful else ""
     return ["the services are rolled back", *move.lines, *advice]
+
+
+def _require_merged_files(retreat: Retreat, stack: str, restored: list[Service]) -> None:
+    """Raise ClientError if a merged folder lacks the restored files. Those that a task has changed may stay."""
+    wanted = merges.collect_wanted_versions([service["Spec"] for service in restored])
+    state = read_deployed(retreat.access, stack)
+    found = folder_reading.read_volume_files(retreat.access.client, state, wanted)
+    files = {volume: replace(it, conflicts=[]) for volume, it in found.items()}
+    if missing := list(merges.describe_missing_files(wanted, replace(state, volume_files=files))):
+        raise ClientError("\n".join(["the services are rolled back, but not all of their files", *missing]))
 
 
 def _list_withdrawn_images(plan: Plan) -> list[str]:

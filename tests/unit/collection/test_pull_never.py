@@ -55,7 +55,7 @@ def image_of(project, service="web"):
 
 async def test_the_service_follows_the_managers_image(shop, answers):  # noqa: F811
     await shop.deploy(1, {"other": {"image": IMAGE}}, image=IMAGE, pull_policy="never")
-    assert image_of(shop).endswith("a" * 64) and image_of(shop, "other").endswith("f" * 64)
+    assert image_of(shop).endswith("a" * 64) and image_of(shop, "other").endswith("a" * 64)  # one tag, one digest
     answers.local = loaded("b")
     await shop("deploy")
     assert image_of(shop).endswith("b" * 64)

@@ -86,6 +86,15 @@ async def test_a_renamed_service_keeps_its_digest(stack):
     assert stack.read_builds() == {"web": 1}
 
 
+@pytest.mark.parametrize(("words", "build"), [("", 1), ("--pull", 2)])
+async def test_a_project_that_was_down_returns_on_its_digest(stack, words, build):
+    await stack.deploy(app=APP)
+    await stack.shop("down")
+    stack.newest = 2
+    await stack.deploy(words, app=APP, worker=APP)
+    assert stack.read_builds() == {"app": build, "worker": build}
+
+
 @pytest.mark.parametrize(("words", "worker"), [("--pull", APP), ("", PULLING)], ids=["pull", "pull_policy"])
 @pytest.mark.parametrize("is_new", [False, True])
 async def test_a_pull_moves_all_services_of_the_tag(stack, words, worker, is_new):

@@ -16,7 +16,7 @@ from ..api.parts import (
     template_of,
     update_state_of,
 )
-from ..api.schema import AnswerCheck, Node, Service, Task, TaskSpec
+from ..api.schema import AnswerCheck, Node, Service, ServiceSpec, Task, TaskSpec
 from ..resources import rollout
 from ..resources.routes import HOST_LABEL
 from ..resources.service_values import mode_of
@@ -112,6 +112,12 @@ def may_run_once(service: Service) -> bool:
     """Return whether exit code 0 would mean that its work is done. Until it exits, it may as well be a worker."""
     is_undecided = ends_only_by_success(service) and not is_server(service) and not _has_health_check(service)
     return is_undecided or runs_once(service)
+
+
+def was_worker(spec: ServiceSpec, tasks: list[Task]) -> bool:
+    """Return whether the tasks of this earlier spec ran until they were replaced, whatever its restart policy is."""
+    own = [task for task in tasks if task["Spec"].get("ContainerSpec") == container_of(spec)]
+    return {task["Status"]["State"] for task in own} == {"shutdown"} and not mode_of(spec).endswith("-job")
 
 
 def may_set_up_data(service: Service) -> bool:

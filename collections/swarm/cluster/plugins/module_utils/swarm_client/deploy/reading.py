@@ -34,7 +34,7 @@ from .data.project_folders import parse_folder_path
 from .data.storage import User
 from .desired import LOCAL, Desired, Options
 from .image import lost, platforms, shared_tags, updates
-from .image.images import BuiltImages, choose_reference, collect_images, list_declared_folders, query_each
+from .image.images import BuiltImages, choose_reference, collect_images, is_available, list_declared_folders, query_each
 from .plan.services import read_wanted
 from .state import Image, State, expand_slots, list_mounts, make_stack_filter, name_repository
 
@@ -223,7 +223,7 @@ def locate_volumes(access: Access, names: set[str]) -> dict[str, list[Json]]:
 
 def _resolve_images(services: Services, desired: Desired, state: State, options: Options) -> dict[str, Image]:
     """Return the image of each service. Those with the same tag get the same digest."""
-    shared = shared_tags.list_tags(desired, state)
+    shared = [_forget_lost_digests(services, tag) for tag in shared_tags.list_tags(desired, state)]
     joiners = {short for tag in shared for short in shared_tags.list_joiners(tag, desired, state, options)}
     resolve = partial(_resolve_image, services, desired, state, options)
     images = {short: resolve(short) for short in desired.services if short not in joiners}
@@ -231,6 +231,12 @@ def _resolve_images(services: Services, desired: Desired, state: State, options:
         for short, digest in shared_tags.choose_digests(tag, desired, state, options, images).items():
             images[short] = resolve(short, digest)
     return {short: images[short] for short in desired.services}
+
+
+def _forget_lost_digests(services: Services, tag: shared_tags.Tag) -> shared_tags.Tag:
+    """Return the tag without its digests from before `down`, unless a host or the registry still has them."""
+    images = {f"{tag.name}@{digest}" for digest in tag.departed.values()}
+    return tag if all(is_available(services.client_for(it), it) for it in images) else replace(tag, departed={})
 
 
 def _resolve_image(

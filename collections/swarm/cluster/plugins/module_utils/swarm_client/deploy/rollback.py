@@ -166,6 +166,9 @@ def find_newer_jobs(kept: dict[str, KeptService], state: State) -> list[str]:
 
 def _is_left_alone(spec: ServiceSpec, state: State) -> bool:
     """Return whether a rollback skips this one-shot service. Scheduled jobs are restored: no update runs them."""
+    present = state.services.get(spec["Name"])
+    if present and progress.was_worker(spec, state.list_tasks(present)):
+        return False
     return progress.CRON_LABEL not in labels_of(spec) and is_one_shot({"Spec": spec}, state)
 
 

@@ -11,7 +11,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
 from ...api.parts import image_of, labels_of
-from ...api.schema import Service
+from ...api.schema import Service, ServiceSpec
 from ...resources.service_values import image_name
 from ...resources.stack import IMAGE_LABEL
 from ...rules.findings import Finding, Severity
@@ -27,12 +27,14 @@ class Tag:
     """Services are by their names in the file. `users` are all that have this tag in the files.
 
     `present` has the digest of each user that is deployed with it. `leading` has those that decide what a new user
-    gets: of the servers, or else of the jobs, which no rollback takes back, or else of services that leave the tag."""
+    gets: of the servers, or else of the jobs, which no rollback takes back, or else of services that leave the tag.
+    If no service has the tag, `departed` has the digests that the services had before `down`."""
 
     name: str
     users: list[str]
     present: dict[str, str]
     leading: dict[str, str]
+    departed: dict[str, str]
 
     @property
     def is_split(self) -> bool:
@@ -49,17 +51,19 @@ def list_tags(desired: Desired, state: State) -> list[Tag]:
 
 
 def _describe_tag(name: str, users: list[str], state: State) -> Tag:
-    services = {state.to_short_name(full): it for full, it in state.services.items() if _is_pinned_to(it, name)}
+    services = {state.to_short_name(full): it for full, it in state.services.items() if _is_pinned_to(it["Spec"], name)}
     digests = {short: _read_digest(image_of(it["Spec"])) for short, it in services.items()}
     present = {short: digests[short] for short in users if short in digests}
     servers = {short: digest for short, digest in present.items() if not _has_ended(services[short], state)}
     others = {short: digest for short, digest in digests.items() if not _has_ended(services[short], state)}
-    return Tag(name, users, present, servers or present or others or digests)
+    gone = {state.to_short_name(full): it for full, it in state.departed.items() if _is_pinned_to(it["Spec"], name)}
+    departed = {} if digests else {short: _read_digest(image_of(it["Spec"])) for short, it in gone.items()}
+    return Tag(name, users, present, servers or present or others or digests, departed)
 
 
-def _is_pinned_to(service: Service, name: str) -> bool:
-    image = image_of(service["Spec"])
-    return "@" in image and image_name(image) == name and "@" not in labels_of(service).get(IMAGE_LABEL, "")
+def _is_pinned_to(spec: ServiceSpec, name: str) -> bool:
+    image = image_of(spec)
+    return "@" in image and image_name(image) == name and "@" not in labels_of(spec).get(IMAGE_LABEL, "")
 
 
 def _has_ended(service: Service, state: State) -> bool:
@@ -79,8 +83,9 @@ def _pulls(short: str, desired: Desired, options: Options) -> bool:
 
 
 def list_joiners(tag: Tag, desired: Desired, state: State, options: Options) -> list[str]:
-    """Return the services that are new to a tag which the stack runs, and so must not ask for its newest digest."""
-    deployed = (it for it in tag.users if it in desired.services and tag.leading and options.resolve_image != "never")
+    """Return the services that are new to a tag whose digest the stack knows, and so must not ask for the newest."""
+    is_known = tag.leading or (tag.departed and not desired.stack_file)
+    deployed = (it for it in tag.users if it in desired.services and is_known and options.resolve_image != "never")
     new = (it for it in deployed if image_name(image_of(state.find_spec(it))) != tag.name)
     return [short for short in new if not _pulls(short, desired, options)]
 
@@ -93,8 +98,10 @@ def choose_digests(
     chosen = {short: _read_digest(images[short].reference) for short in users if short in images}
     moved = [short for short, digest in chosen.items() if digest and digest != tag.present.get(short)]
     if not moved:
-        return {short: min(tag.leading.values()) for short in users if short not in images}
-    first = min(moved, key=lambda short: (short not in tag.leading, short not in state.updates))
+        known = tag.leading or tag.departed
+        return {short: known.get(short) or min(known.values()) for short in users if short not in images}
+    local = [short for short in users if chosen.get(short) and desired.steps[short].get("never_pulls")]
+    first = min(local or moved, key=lambda short: (short not in tag.leading, short not in state.updates))
     followers = [short for short in users if chosen.get(short) != chosen[first]]
     if options.min_age is not None:  # the digest that is old enough may be older than the one that a service has
         last = {short: image_of(state.find_last_spec(short)) for short in users}

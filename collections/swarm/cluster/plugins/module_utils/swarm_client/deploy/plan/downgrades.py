@@ -43,15 +43,18 @@ def check_rollback(state: State, plan: Plan, built: Mapping[str, str], number: i
 
 
 def check_deployment(desired: Desired, state: State, plan: Plan) -> Iterator[Finding]:
-    """Yield the well-known databases that get an image which is known to be older, as after `git revert`."""
+    """Yield the well-known databases that get an image which is known to be older, as after `git revert`.
+
+    Other services count if they return after `down`, because the user has not chosen their digest."""
     for short, change in plan.services.items():
-        step = desired.steps[short]
-        if step["build"] or step.get("failure_action") == "rollback" or not stores.declares_database(desired, short):
+        is_reversible = conversions.is_declared_reversible(desired.whole or desired, short, change.spec)
+        is_concerned = change.current is None or stores.declares_database(desired, short)
+        if desired.steps[short]["build"] or is_reversible or not is_concerned:
             continue
         for found in _list_reopenings(state, [change.spec], {}):
             if conversions.compare_images(found.image, found.former, state.history) < 0:
                 fact = desired.prefix_place(short, "Image", _describe_downgrade(found))
-                yield Finding(DATABASE, short, fact, "Keep the newer image, or roll back with --with-data.")
+                yield Finding(DATABASE, short, fact, "Deploy the newer image, or roll back with --with-data.")
 
 
 def list_unrecorded_images(state: State, names: Iterable[str]) -> list[str]:
@@ -64,7 +67,11 @@ def list_unrecorded_images(state: State, names: Iterable[str]) -> list[str]:
 
 
 def _list_reopenings(state: State, specs: Iterable[ServiceSpec], built: Mapping[str, str]) -> Iterator[Reopening]:
-    for spec in (it for it in specs if not progress.runs_once({"Spec": it})):
+    for spec in specs:
+        present = state.services.get(spec["Name"])
+        was_worker = present is not None and progress.was_worker(spec, state.list_tasks(present))
+        if progress.runs_once({"Spec": spec}) and not was_worker:
+            continue
         for former in _list_last_writers(state, spec):
             source = conversions.find_converted_data(state, spec, former)
             if source and conversions.owns_format(former, state, built):

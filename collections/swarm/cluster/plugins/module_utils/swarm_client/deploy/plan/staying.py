@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from ...api.parts import labels_of
-from ...api.schema import KeptService, ServiceSpec
+from ...api.schema import KeptService, Service, ServiceSpec
 from ...rules.conversions import describe_conversion
 from ...rules.route_labels import only_adds_guards
 from .. import progress
@@ -31,11 +31,18 @@ def find_staying(
             reasons[name] = f"its failure_action is {action}"
         elif any(map(progress.is_setting_up, state.list_tasks(service))):
             reasons[name] = INITIALISING
-        elif not action and not progress.runs_once(service) and conversions.owns_format(spec, state, built):
+        elif not action and _may_be_restored(service, former, state) and conversions.owns_format(spec, state, built):
             advice = "" if stores.is_database(spec, built.get(name, "")) else _IF_IT_NEVER_CONVERTS
             if source := _find_reopened_data(spec, former, state):
                 reasons[name] = describe_conversion(source) + advice
     return reasons
+
+
+def _may_be_restored(service: Service, former: dict[str, KeptService], state: State) -> bool:
+    """Return False for a service that runs once, which no rollback changes."""
+    old = former.get(service["Spec"]["Name"])
+    was_worker = old is not None and progress.was_worker(old["Spec"], state.list_tasks(service))
+    return was_worker or not progress.runs_once(service)
 
 
 def find_newly_guarded(state: State, former: dict[str, KeptService]) -> dict[str, str]:

@@ -99,7 +99,6 @@ async def live(host):
 @pytest.mark.parametrize(
     ("image", "more", "cause"),
     [
-        ("own:16", {}, "PostgreSQL 16 cannot open"),
         ("own:ha18", {}, "PostgreSQL 18 cannot open"),
         ("own:18", {}, "would start empty"),
         ("own:18", {"labels": {"swarm.volumes.scratch": "all"}}, "in no volume"),
@@ -155,7 +154,7 @@ async def test_immich_keeps_its_data_in_the_old_mount_and_finds_it_under_the_new
     await host.deploy("own:immich.1")
     assert "18 data in folder 18 of volume shop_a" in await host.deploy("own:immich", f"b:{DATA}", code=1)
     assert "would start empty" in await host.deploy("own:18", f"a:{HOME}", code=1)
-    assert "PostgreSQL" not in await host.deploy("own:immich", f"a:{HOME}")
+    assert "PostgreSQL" not in await host.deploy("own:immich.1", f"a:{HOME}")
 
 
 @pytest.mark.parametrize("mount", [DATA, HOME])
@@ -177,11 +176,12 @@ async def test_the_database_of_an_abandoned_upgrade_does_not_replace_the_live_on
 
 async def test_the_volume_decides_and_not_the_deployed_image(host):
     await host.deploy("own:17")
-    await host.deploy("own:16")
+    await host.deploy("own:16", flags="--allow database:db")  # any lower version needs that
     make_database(host.volumes / "shop_a", 17)
     await host.deploy("own:17")
     host.images.clear()
-    assert "16 cannot open" in await host.deploy("own:16", code=1)
+    assert "may have converted" in await host.deploy("own:16", code=1)
+    assert "16 cannot open" in await host.deploy("own:16", flags="--allow database:db")
 
 
 async def test_a_rollback_pulls_the_old_image_and_does_not_start_it_on_upgraded_data(host):
@@ -281,7 +281,7 @@ async def test_a_tag_that_moves_to_another_debian_gives_a_warning_and_so_does_th
     assert re.search("C library .*not checked", await host.deploy("postgres:17", flags="--pull --dry-run"))
     assert "from Debian 11 to Debian 13" in await host.deploy("postgres:17", flags="--pull")
     del host.images[next(iter(host.images))]
-    assert "from Debian 13 to Debian 11" in await host.swarm("rollback --yes")
+    assert "from Debian 13 to Debian 11" in await host.swarm("rollback --yes --allow database:db")
 
 
 async def test_the_tags_tell_the_c_library_if_an_older_agent_does_not(host, monkeypatch):

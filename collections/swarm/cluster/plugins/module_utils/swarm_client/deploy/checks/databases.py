@@ -31,7 +31,8 @@ DATABASE = Kind(
     "database",
     Severity.CONSENT,
     "the service",
-    "PostgreSQL would start empty, on the data of another major version, or with a mount that it refuses.",
+    "An old image would open data that a newer one may have converted. Or PostgreSQL would start empty, on the data "
+    "of another major version, or with a mount that it refuses.",
     flag="allow_database_change",
 )
 COLLATION = Kind(

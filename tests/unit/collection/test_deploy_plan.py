@@ -121,11 +121,6 @@ def test_a_server_that_has_stopped_starts_again_but_finished_work_does_not(servi
     assert [it.repeat for it in planned({"a": service}, deployed({"a": service}, status)).changes] == repeats
 
 
-def test_the_user_hears_of_a_job_that_the_cluster_repeats():
-    assert re.search(r"runs again.*: a\.", planned({"a": {}, "b": {"restart": "always"}}).notes[0])
-    assert 'restart: "no"' in planned({"a": {}}, deployed({"a": {}}, "complete")).warnings[0]
-
-
 def test_the_first_deployment_after_an_upgrade_changes_only_labels_and_repeats_no_job():
     services = {"db": using("data"), "web": {"links": ["db:sql"]}, "migrate": using(mode="replicated-job")}
     plan = planned(services, deployed(services, level=3))

@@ -78,6 +78,8 @@ ROWS = (
         "updates",
     ),
     ("*default_backups.py A/*/default_plans.py S/cluster/password_files.py roles/cluster/tasks/upkeep.yml", "updates"),
+    ("*/way_back.py L/*/conversions.py L/*/downgrades.py L/rules/restart_labels.py", "old_versions"),
+    ("L/deploy/image/shared_tags.py", "updates"),
     ("L/deploy/image/updates.py L/operations/returning_data.py S/project/roll* S/cluster/image.py", "updates"),
     ("A/manager/loss/* A/status/notifications/*", "lost_host"),
     ("A/manager/orchestrator/* A/manager/scheduler/*", "services beyond start_order rolling_load"),

@@ -184,7 +184,8 @@ def _plan_storage(desired: Desired, state: State, untouched: set[str], plan: Pla
         placement = found[short]["placement"]
         found[short]["placement"] = {**placement, "constraints": [*(placement["constraints"] or ()), *added]}
     for short, host in hosts.choose_hosts(desired, state, decision.pinned, plan).items():
-        constraints = [storage.ON_HOST + host] if host else None
+        own = desired.services[short]["placement"]["constraints"] or ()
+        constraints = [*own, storage.ON_HOST + host] if host else None
         found[short]["placement"] = {**found[short]["placement"], "constraints": constraints}
     return found
 

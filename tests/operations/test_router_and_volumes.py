@@ -12,6 +12,7 @@ from tests.support.waiting import eventually
 pytestmark = [pytest.mark.lab, pytest.mark.ends_lab, pytest.mark.timeout(1500)]
 
 ON = ("-e", "swarm_router=true")
+OFF = ("-e", "swarm_router=false")
 UNIT = "/etc/systemd/system/swarm-router.service"
 
 
@@ -48,7 +49,10 @@ def test_the_router_comes_and_goes_beside_the_operators_haproxy(lab, first):
     assert "192.0.2.0/28" in first.exec("swarmctl route set").out
     assert play(*turn_on).changed == {"host1": 0}
 
-    play("site.yml", "--limit", "host1")
+    play("site.yml", "--limit", "host1")  # a forgotten variable is no order
+    assert first.docker("node ls -q --filter node.label=swarm.http.router").out and first.exec(f"ls {UNIT}").out
+
+    play("site.yml", "--limit", "host1", *OFF)
     assert first.docker("node ls -q --filter node.label=swarm.http.router").out == ""
     assert first.exec(f"ls {UNIT}; ss -Hltn sport = :443", check=False).out == ""
     eventually(lambda: first.exec("grep -rls 'PRIVATE KEY' /run/swarm-router", check=False).out == "")
@@ -65,7 +69,7 @@ def test_ufw_admits_the_router_but_the_operators_rule_stays_in_force(lab, first)
     assert first.exec(f"curl -s -m 60 http{url}", check=False).code == 0
     assert first.exec(f"curl -sk -m 3 https{url}", check=False).code == 28  # a timeout
     assert play("site.yml", "--limit", "host2", *ON).changed["host2"] == 0
-    play("site.yml", "--limit", "host2")
+    play("site.yml", "--limit", "host2", *OFF)
     assert second.exec("ufw show added | grep -v swarm-cluster").out == rules
 
 

@@ -2,6 +2,17 @@
 - name: Read facts about the host
   ansible.builtin.import_tasks: facts.yml
 
+# `hostvars` lacks the role's defaults, so it tells a forgotten variable from an order.
+- name: Keep a router that the inventory does not mention
+  ansible.builtin.set_fact:
+    swarm_router: true
+    swarm_router_address: >-
+      {{ hostvars[inventory_hostname].swarm_router_address
+         | default(ansible_facts['swarm_host']['floating']['installed'] | default('')) }}
+  when:
+    - ansible_facts['swarm_host']['has_router'] | default(false)
+    - "'swarm_router' not in hostvars[inventory_hostname] and not swarm_exact | bool"
+
 # The other checks need Python. So it is the one thing that this role installs.
 - name: Install the distribution's Python if nothing else is wrong
   ansible.builtin.include_tasks:

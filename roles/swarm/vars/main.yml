@@ -96,7 +96,7 @@ swarm_variables:
   swarm_router:
     description: >-
       Whether a host serves the names of C(swarm.http.host) labels on its ports 80 and 443. Set it for all hosts or for
-      some. Each router gets the private keys of all names.
+      some. Each router gets the private keys of all names. If it is not set, a router stays, except with C(swarm_exact).
     type: bool
     default: false
   swarm_router_address:

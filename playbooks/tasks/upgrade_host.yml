@@ -65,6 +65,7 @@
     drop_writes: "{{ swarm_drop_writes }}"
     accept: "{{ swarm_drain_accept }}"
     labels: {swarm.cluster.upgrade: drained}
+    ignore_services: "{{ swarm_upgrade_ignore_services }}"
     wait_timeout: "{{ swarm_drain_timeout | int }}"
   delegate_to: "{{ upgrade_asked }}"
   register: upgrade_drained

@@ -177,6 +177,16 @@ async def test_an_activation_waits_for_the_tasks_of_the_nodes_volumes(cluster, m
     assert "db does not run: its task is new" in warned(await module("swarm_node", availability="active", **node))
 
 
+async def test_a_drain_fails_if_the_task_of_a_moved_volume_does_not_run(cluster, module, monkeypatch):
+    await starting_task(cluster, module)
+    availability = "ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations.availability"
+    monkeypatch.setattr(f"{availability}.list_restarting_volumes", lambda *_: ["data"])  # it has moved to second
+    drain = {"name": "first", "availability": "drain", "wait_timeout": 0}
+    assert re.search("first is drained, but .*db does not run", (await module("swarm_node", **drain)).get("msg", ""))
+    ignored = await module("swarm_node", ignore_services=["db"], **drain)
+    assert not ignored.get("failed") and "db does not run" in warned(ignored)
+
+
 async def test_a_volume_that_has_arrived_needs_its_tasks(cluster, module, monkeypatch):
     await starting_task(cluster, module)
     assert not (await module("swarm_volume", name="data", wait_timeout=0)).get("failed")

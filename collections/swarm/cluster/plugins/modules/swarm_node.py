@@ -138,9 +138,16 @@ options:
       - Whether to wait until a drained node has no running tasks and its volumes have moved, until a role change takes
         effect, and until a router serves.
       - After a drain, and after the node has become active, it also waits for the tasks of the managed volumes that
-        the node had. It warns of tasks that do not run.
+        the node had. It fails if the task of a moved volume fails or is late, and warns of others that do not run.
     type: bool
     default: true
+  ignore_services:
+    description:
+      - Names of services whose tasks need not run after a drain has moved their volumes.
+    type: list
+    elements: str
+    default: []
+    version_added: 0.11.0
   wait_timeout:
     description:
       - Seconds to wait. On a timeout, the error lists what remains.
@@ -293,6 +300,17 @@ class NodeState(LocalNode):
             self._wait_for_router()
             failed, blocked = volume_changes.await_tasks(self.client, restarting, self.wait_timeout)
             self.warnings += failed + blocked
+            if failed and self.params["availability"] == "drain":
+                self._require_moved_tasks(restarting)
+
+    def _require_moved_tasks(self, names):
+        """Raise ClientError if one of these volumes has left the node, and its task has failed or is late."""
+        ignored, node_id = {*self.params["ignore_services"], *self.stopped}, self.find()["ID"]
+        listed = [volume for volume in volumes.list_managed_volumes(self.client) if volume["Name"] in names]
+        moved = [it["Name"] for it in listed if it["NodeID"] != node_id and ignored.isdisjoint(it["Services"])]
+        failed, _blocked = volume_changes.await_tasks(self.client, moved, 0)
+        if failed:
+            raise ClientError(f"{self.name} is drained, but {'; '.join(failed)}")
 
     def absent(self):
         """Remove the node's record."""
@@ -449,6 +467,7 @@ def main():
             "accept": {"type": "list", "elements": "str", "choices": list(availability.COSTS), "default": []},
             "force": {"type": "bool", "default": False},
             "wait": {"type": "bool", "default": True},
+            "ignore_services": {"type": "list", "elements": "str", "default": []},
             "wait_timeout": {"type": "int", "default": 120},
         },
         required_if=[("state", "present", ("name",)), ("state", "absent", ("name",)), ("state", "joined", ("tokens",))],

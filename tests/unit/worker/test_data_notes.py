@@ -5,6 +5,7 @@ from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
 
+import msgspec
 import pytest
 
 from swarm_agent.model.objects import Network, NetworkAttachment, Task, Version
@@ -75,6 +76,13 @@ def test_imported_data_of_rabbitmq_keeps_the_name_under_which_it_is_filed(tmp_pa
     filed = list_filed_names(task, [place, DataPlace("/root/hidden")])
     assert [choose_name(task, [note], filed) for note in (None, Note("other"), Note(old))] == [new, new, old]
     assert list_filed_names(task_of(), [place]) == []
+
+
+def test_a_renamed_rabbitmq_keeps_the_name_under_which_its_queues_are_filed(tmp_path):
+    old, place = task_of(image="rabbitmq:4"), volume(tmp_path / "data")
+    name, renamed = choose_name(old, [None]), msgspec.structs.replace(old, service_name="shop_broker")
+    (place.folder / f"mnesia/rabbit@{name}").mkdir(parents=True)
+    assert choose_name(renamed, [None], list_filed_names(renamed, [place])) == name != choose_name(renamed, [None])
 
 
 def test_a_new_name_is_fixed_and_differs_between_stacks_and_slots():

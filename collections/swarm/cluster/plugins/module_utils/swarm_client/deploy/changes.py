@@ -24,6 +24,13 @@ NOT_APPLIED = Kind("not-applied", Severity.WARNING, "the object", "An existing o
 UNCERTAIN_IMAGE = Kind("uncertain-image", Severity.WARNING, "the image", "The image may not be the intended build.")
 UNMOUNTED = Kind("unmounted", Severity.WARNING, "the volume or path", "Data stays, but tasks no longer see it.")
 UNSHARED = Kind("unshared", Severity.WARNING, "the service or path", "Files are not shared as they are in Compose.")
+NEW_VOLUME = Kind(
+    "new-volume",
+    Severity.CONSENT,
+    "the new volume or path",
+    "A mount would switch from its data to a new place, as after a rename, or when replicas begin to share a folder.",
+    flag="allow_empty",
+)
 
 
 @dataclass(frozen=True)

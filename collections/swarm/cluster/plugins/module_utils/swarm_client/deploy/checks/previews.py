@@ -9,8 +9,7 @@ from dataclasses import replace
 from ...resources.inputs import CHECKOUT
 from ...resources.previews import PreviewTarget
 from ...rules.findings import Finding, Kind, Severity
-from ..changes import INVALID
-from ..data.gaps import NEW_VOLUME
+from ..changes import INVALID, NEW_VOLUME
 from ..data.writes import WRITES
 from ..desired import LOCAL, Desired, Options
 from ..traffic.guards import OPEN

@@ -10,9 +10,11 @@ from ...api.schema import Mount, ServiceSpec
 from ...resources import inputs
 from ...resources.origins import Origin
 from ...rules.findings import Finding, Kind, Severity
-from ..changes import Plan
+from ..changes import NEW_VOLUME, Plan
 from ..desired import Desired, Gap
 from ..state import FILES, NO_FILES, SLOT, State, list_mounts
+from .imports import check_imports
+from .outer_folders import check_namesake_folders
 from .project_folders import (
     CONTENT,
     PATH,
@@ -28,13 +30,6 @@ MISSING = Kind(
     Severity.CONSENT,
     "the path or service",
     "This machine lacks a deployed folder, compose file, profile, submodule or Git LFS file.",
-    flag="allow_empty",
-)
-NEW_VOLUME = Kind(
-    "new-volume",
-    Severity.CONSENT,
-    "the new volume or path",
-    "A mount would switch from its data to a new place, as after a rename, or when replicas begin to share a folder.",
     flag="allow_empty",
 )
 
@@ -54,6 +49,9 @@ def check_gaps(desired: Desired, state: State, plan: Plan, origin: Origin) -> It
             yield finding if deployed and deployed != state.images[short].reference else finding.to_warning()
     yield from _reject_empty_successors(desired, state)
     yield from _ask_before_sharing(desired, state)
+    if not desired.preview:  # it is meant to have its own data
+        yield from check_namesake_folders(state, plan)
+        yield from check_imports(desired, state, plan)
 
 
 def _ask_before_sharing(desired: Desired, state: State) -> Iterator[Finding]:

@@ -13,10 +13,9 @@ from ...api.parts import image_of
 from ...api.schema import ServiceSpec
 from ...rules.findings import Finding
 from ...rules.folders import clean_path
-from ..changes import Plan
+from ..changes import NEW_VOLUME, Plan
 from ..desired import Desired
 from ..state import SERVICE_NAME, SLOT, State, list_mounts
-from .gaps import NEW_VOLUME
 from .kept_folders import name_kept_volume, parse_kept_volume
 
 

@@ -2,7 +2,7 @@
 
 A compose file assumes one machine. Services that share something of a host form a group, and the group runs where its
 data is. Without data, it stays where it is, or joins the stack's other groups, or takes the manager, if
-that host can run its images.
+that host can run its images. A service that writes to a host path gets a fixed host within its own constraints.
 """
 
 from __future__ import annotations
@@ -11,9 +11,12 @@ from collections.abc import Iterable, Iterator
 
 from ...api.parts import hostname_of, node_state_of
 from ...api.schema import Node, Service, ServiceSpec
+from ...resources.constraints import meets_constraints
 from ...resources.service_values import mode_of
+from ...resources.stack_successors import is_system_path
+from ...resources.volumes import LABEL, LOCAL
 from ...rules.findings import Finding
-from ..changes import INVALID, NO_DATA, UNSHARED, Plan
+from ..changes import INVALID, NEW_VOLUME, NO_DATA, UNSHARED, Plan
 from ..data.storage import find_named_host, read_fixed_host
 from ..desired import Desired
 from ..image import platforms
@@ -44,13 +47,16 @@ def _group_services(desired: Desired) -> list[list[str]]:
 
 
 def choose_hosts(desired: Desired, state: State, pinned: dict[str, str], plan: Plan) -> dict[str, str]:
-    """Return the host of each service in `pinned`, which maps a service to the owner of its managed volumes or ""."""
-    hosts: dict[str, str] = {}
+    """Return the host of each service in `pinned`, which maps a service to the owner of its managed volumes or "",
+    and of each writer of a host path whose constraints name no host."""
     groups = _group_services(desired)
+    writers = _place_constrained_writers(groups, desired, state, pinned, plan)
+    hosts: dict[str, str] = {}
     for group in (group for group in groups if not pinned.keys().isdisjoint(group)):
         members = [short for short in group if short in pinned]
         present = {short: pinned[short] or _find_current_host(state.find_service(short), state) for short in members}
         claims = dict(_find_required_hosts(group, desired, state, pinned))
+        claims |= {writers[short]: short for short in group if short in writers and writers[short] not in claims}
         common = next(filter(None, (*claims, *present.values())), "")
         hosts.update({short: (host if len(claims) > 1 else "") or common for short, host in present.items()})
         if len(claims) > 1 and (short := next((it for it in present if _has_new_mounts(it, desired, state)), "")):
@@ -68,8 +74,62 @@ def choose_hosts(desired: Desired, state: State, pinned: dict[str, str], plan: P
     for group in groups:
         unplaced = [short for short in group if hosts.get(short) == ""]
         hosts.update({short: _choose_suitable_host(home, group, desired, state) for short in unplaced})
+    hosts |= writers
     plan.findings += [it for group in groups for it in _warn_of_split_group(group, desired, hosts) if state.manager]
     return hosts
+
+
+def _place_constrained_writers(
+    groups: list[list[str]], desired: Desired, state: State, pinned: dict[str, str], plan: Plan
+) -> dict[str, str]:
+    """Return a host for each service whose constraints would let it start elsewhere, on an empty host path."""
+    hosts: dict[str, str] = {}
+    for group in groups:
+        for short in (it for it in group if _needs_fixed_host(it, desired, state)):
+            constraints = desired.services[short]["placement"]["constraints"]
+            nodes = platforms.select_service_nodes(state.nodes, short, desired, state)
+            nodes = [node for node in nodes if meets_constraints(node, constraints)]
+            present = _find_current_host(state.find_service(short), state)
+            present = present or read_fixed_host(state.find_last_spec(short))
+            owners = [it["Hostname"] for it in state.volumes if it["Name"] in desired.steps[short]["volumes"]]
+            required = [host for host, _what in _find_required_hosts(group, desired, state, pinned)]
+            wanted = [present, *owners, *required, *(hosts[it] for it in group if it in hosts)]
+            suited = set(map(hostname_of, nodes)) - {""}
+            if host := next((it for it in wanted if it in suited), "") or _choose_default_host(nodes, state):
+                hosts[short] = host
+            if present and present != host:
+                plan.findings += _ask_to_leave(short, present, desired, state)
+    return hosts
+
+
+def _list_written_paths(short: str, desired: Desired) -> list[str]:
+    binds = [it for it in desired.services[short]["mounts"] if it["type"] == "bind" and not it.get("readonly")]
+    local = desired.steps[short]["local"]
+    return [it["source"] for it in binds if it["source"] in local and not is_system_path(it["source"])]
+
+
+def _needs_fixed_host(short: str, desired: Desired, state: State) -> bool:
+    """Return whether one task writes to a host path, under constraints that name no host.
+
+    A volume that it shares holds it instead, because the others' tasks may choose that volume's host."""
+    given, steps = desired.services[short], (desired.whole or desired).steps
+    constraints = given["placement"]["constraints"]
+    if not constraints or find_named_host(constraints) or given["labels"].get(LABEL) == LOCAL:
+        return False
+    volumes_of_others = {name for other, step in steps.items() if other != short for name in step["volumes"]}
+    if volumes_of_others.intersection(steps[short]["volumes"]) and not read_fixed_host(state.find_spec(short)):
+        return False
+    is_single = given["mode"] == "replicated" and (given.get("replicas") or 1) == 1
+    return is_single and bool(_list_written_paths(short, desired))
+
+
+def _ask_to_leave(short: str, host: str, desired: Desired, state: State) -> Iterator[Finding]:
+    """Yield each path whose data would stay behind on a host of the cluster."""
+    before = _list_mount_sources(state.find_last_spec(short))
+    for path in _list_written_paths(short, desired) if host in map(hostname_of, state.nodes) else ():
+        if path in before:
+            text = f"the data of {path} is on {host}, which no longer suits the service's constraints or image"
+            yield Finding(NEW_VOLUME, path, desired.prefix_place(short, "Placement", text), "Copy the data first.")
 
 
 def _list_mount_sources(spec: ServiceSpec | None) -> list[str]:

@@ -216,8 +216,8 @@ async def test_a_project_gets_its_labels_and_secrets(cluster, module):
     async def deploy(password):
         given = {"swarm.http.host": "shop.test", "swarm.backup.repository": "/mnt/b", "swarm.backup.password": "pw"}
         document = {
-            "services": {"db": {"image": "db", "volumes": ["data:/data"], "labels": given}},
-            "volumes": {"data": None},
+            "services": {"db": {"image": "db", "volumes": ["db:/data"], "labels": given}},
+            "volumes": {"db": None},
             "secrets": {"pw": {"environment": "PW"}},
         }
         found = translate_project(load_project(Request([document], "/project", "shop", {"PW": password}), Findings()))

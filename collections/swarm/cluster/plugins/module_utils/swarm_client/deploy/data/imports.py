@@ -27,9 +27,9 @@ def check_imports(desired: Desired, state: State, plan: Plan) -> Iterator[Findin
         is_of_stack = name.startswith((f"{state.stack}_", f"{state.stack}."))
         lacks_prefix = name == nearest[len(state.stack) + 1 :]
         if is_of_stack or lacks_prefix or _compare_names(name, nearest) >= _ALIKE:
-            fact = f"volume {nearest} would start empty, and no service uses the imported volume {name}"
+            fact = f"volume {nearest} would start empty, and no service uses volume {name}"
             copy = f"`swarm volume export {name} - | swarm volume import --yes {nearest} -`"
-            yield Finding(NEW_VOLUME, nearest, fact, f"If the import had the wrong name, first run {copy}.")
+            yield Finding(NEW_VOLUME, nearest, fact, f"If you imported that under a wrong name, first run {copy}.")
 
 
 def _list_unused_imports(desired: Desired, state: State, plan: Plan) -> Iterator[str]:

@@ -1,7 +1,6 @@
-# Everything works from a clean clone with Python 3.11 or newer, git, make and root.
-# The distribution's Python comes first if it is new enough. Self-built Pythons, such as pyenv's, usually lack
-# profile-guided optimization, and Ansible needs about a fifth more processor time on them.
-PYTHON ?= $(shell p=$$(command -pv python3) && $$p -c 'import ensurepip, sys; assert sys.version_info >= (3, 11)' 2>/dev/null && echo $$p || echo python3)
+# Everything works from a clean clone with any Python 3, git, make and root.
+# .venv has the Python of .python-version. To choose its interpreter, set PYTHON.
+PYTHON ?= $$(.ci/find-python)
 VENV   := .venv
 BIN    := $(VENV)/bin
 HOSTS  ?= 3
@@ -15,7 +14,6 @@ MINUTES ?= 30
 CHURN_MINUTES ?= 60
 BEFORE ?= HEAD~1
 FUZZ_SECONDS ?= 120
-UV     := 0.14.1
 INVENTORY = inventories/lab$(if $(LAB_NAME),-$(LAB_NAME)).yml
 PYTEST := $(BIN)/pytest -q
 # Each process that needs hosts makes a lab of its own, and takes whole files, because their tests share a cluster.
@@ -37,9 +35,8 @@ unexport PART
 help:
 	@awk -F ':.*## ' '/^##@ / { print "\n" substr($$0, 5) } /^[a-z-]+:.*## / { printf "  %-20s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
-$(VENV)/.made: pyproject.toml agent/pyproject.toml
-	$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11) and "Python 3.11 or newer is needed; set PYTHON=")'
-	$(PYTHON) -m venv $(VENV) 2>/dev/null || { apt-get update -qq && apt-get install -y -qq python3-venv && $(PYTHON) -m venv $(VENV); }
+$(VENV)/.made: .python-version pyproject.toml agent/pyproject.toml
+	$(BIN)/python$$(cat .python-version) -c 'import pip' 2>/dev/null || { python=$(PYTHON) && "$$python" -m venv --clear $(VENV); }
 	$(BIN)/python -m pip install --quiet --disable-pip-version-check --upgrade pip
 	$(BIN)/python -m pip install --quiet --disable-pip-version-check --no-compile -e ./agent -e '.[test,lint,docs]'
 	@touch $@
@@ -137,7 +134,7 @@ lint-ansible: $(VENV)/.made
 test-unit: $(VENV)/.made ## unit tests and simulations
 	$(PYTEST) -n auto --dist worksteal tests/unit tests/sim
 
-test-pythons: $(VENV)/.made ## unit tests on the oldest and the newest Python, from packages of Debian, and a site on the newest
+test-pythons: $(VENV)/.made ## unit tests on the servers' oldest Python, playbooks on the oldest Ansible, and a site on the newest Python
 	tests/pythons
 
 test-lab: $(VENV)/.made ## all tests with real hosts and engines and the real docker CLI, in labs side by side
@@ -220,7 +217,6 @@ engines: $(VENV)/.made ## half an hour: test every engine and write docs/referen
 	$(BIN)/python -m tests.engines.matrix
 
 lock: $(VENV)/.made ## regenerate agent/requirements.txt, the agent's packages and their hashes
-	$(BIN)/python -m pip install --quiet --disable-pip-version-check uv==$(UV)
 	sed -i '2,$$d' agent/requirements.txt
 	$(BIN)/uv pip compile --quiet --universal --generate-hashes --python-version 3.11 --no-header --no-annotate agent/pyproject.toml >> agent/requirements.txt
 

@@ -3,10 +3,9 @@
     python -m tests.support.on_kernel [pytest arguments]
 
 The script boots one lab VM (roles/lab, driver qemu), copies this tree and the required packages to it, runs pytest and
-removes the VM. The VM cannot download anything, so the packages are copied from this environment. Their compiled parts
-are compatible because the VM runs Debian bookworm's Python 3.11. The tests build their hosts from network namespaces
-and need no lab. An emulated processor is at least ten times slower, so PATIENCE raises the timeouts. Nothing else
-differs.
+removes the VM. The VM cannot download anything, so uv fetches the packages here, for Debian bookworm's Python 3.11.
+The tests build their hosts from network namespaces and need no lab. An emulated processor is at least ten times
+slower, so PATIENCE raises the timeouts. Nothing else differs.
 """
 
 from __future__ import annotations
@@ -17,17 +16,15 @@ import shlex
 import subprocess
 import sys
 import tarfile
-from collections.abc import Iterator
+import tempfile
 from importlib import metadata
 from pathlib import Path
-
-from packaging.requirements import Requirement
 
 from tests.support.network_bed import previous_release
 
 ROOT = Path(__file__).resolve().parents[2]
 FOLDER = ROOT / ".cache" / "kernel"  # `lab down` removes .lab
-NEEDED = ("swarm-agent", "pytest", "pytest-asyncio", "pytest-timeout", "hypothesis", "scapy", "pyyaml")
+NEEDED = ("pytest", "pytest-asyncio", "pytest-timeout", "hypothesis", "scapy", "pyyaml")
 TREE = ("agent", "client", "collections", "roles/agent", "tests", "pyproject.toml")
 TESTS = (
     "kernel/host_wide.py",
@@ -44,7 +41,8 @@ TESTS = (
     "lab/test_conntrack.py",
     "lab/test_network_ipv6.py",
 )
-PACKAGES = "usr/local/lib/python3.11/dist-packages"  # on the default search path of Debian's Python
+PYTHON = "3.11"
+PACKAGES = f"usr/local/lib/python{PYTHON}/dist-packages"  # on the default search path of Debian's Python
 PATIENCE = 20
 MINUTES = 180  # for all tests together
 
@@ -63,34 +61,21 @@ def ssh(command: str) -> list[str]:
     return ["ssh", *options, "root@127.0.0.1", command]
 
 
-def distributions() -> Iterator[metadata.Distribution]:
-    """The required packages and their transitive dependencies, as installed here."""
-    waiting, seen = [Requirement(name) for name in NEEDED], set()
-    while waiting:
-        wanted = waiting.pop()
-        for extra in wanted.extras or {""}:
-            if (wanted.name.lower(), extra) in seen:
-                continue
-            seen.add((wanted.name.lower(), extra))
-            found = metadata.distribution(wanted.name)
-            needs = [Requirement(text) for text in found.requires or ()]
-            waiting += [need for need in needs if need.marker is None or need.marker.evaluate({"extra": extra})]
-            yield found
+def fetch_packages(folder: str) -> None:
+    """Install the agent's locked packages, and this environment's versions of the tests' own, for the VM's Python."""
+    target = ["--target", folder, "--python-version", PYTHON, "--python-platform", "x86_64-manylinux_2_36"]
+    wanted = ["--requirement", "agent/requirements.txt", *(f"{name}=={metadata.version(name)}" for name in NEEDED)]
+    install = [sys.executable, "-m", "uv", "pip", "install", "--quiet", "--python", sys.executable, "--no-build"]
+    subprocess.run([*install, *target, *wanted], cwd=ROOT, check=True)
 
 
 def copy() -> None:
     """Put packages and tree into the virtual machine."""
     unpack = subprocess.Popen(ssh("tar -xz -C /"), stdin=subprocess.PIPE)
-    with tarfile.open(fileobj=unpack.stdin, mode="w|gz") as archive:
-        done = set()
-        for distribution in distributions():
-            for file in distribution.files or ():
-                path = Path(str(file.locate()))
-                if file.name.startswith("__editable__"):
-                    continue  # these hooks point to this machine's checkout, and double the time of each Python start
-                if ".." not in file.parts and path.is_file() and path not in done:
-                    done.add(path)
-                    archive.add(path, f"{PACKAGES}/{file}")
+    with tarfile.open(fileobj=unpack.stdin, mode="w|gz") as archive, tempfile.TemporaryDirectory() as packages:
+        fetch_packages(packages)
+        for path in Path(packages).iterdir():
+            archive.add(path, f"{PACKAGES}/{path.name}")
         listed = subprocess.run(
             ["git", "ls-files", "--cached", "--others", "--exclude-standard", *TREE],
             cwd=ROOT, capture_output=True, text=True, check=True,
@@ -106,8 +91,6 @@ def copy() -> None:
 
 
 def main(arguments: list[str]) -> int:
-    if sys.version_info[:2] != (3, 11):
-        raise SystemExit(f"compiled packages are copied to Debian's Python 3.11; this is {sys.version.split()[0]}")
     named = any(argument.startswith("tests/") for argument in arguments)
     chosen = ["-v", *arguments, *([] if named else [f"tests/{name}" for name in TESTS])]
     try:

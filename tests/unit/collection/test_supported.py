@@ -29,18 +29,26 @@ def test_the_lab_has_the_engines_listed_as_tested() -> None:
     assert tuple(LAB_ENGINES) == ENGINES
 
 
-def test_each_controller_gets_the_ansible_core_of_the_table() -> None:
-    project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
-    wanted = [Requirement(text) for text in project["dependencies"] if text.startswith("ansible-core")]
-    for python, ansible in PYTHONS.items():
-        [found] = [item for item in wanted if item.marker and item.marker.evaluate({"python_version": python})]
-        assert str(found.specifier).startswith(f"=={ansible}."), python
+def read_project(name: str) -> dict:
+    return tomllib.loads((ROOT / name).read_text())
 
 
-def test_the_oldest_python_is_the_one_that_both_packages_require() -> None:
-    oldest = next(iter(PYTHONS))
-    for page in ("pyproject.toml", "agent/pyproject.toml"):
-        assert f'requires-python = ">={oldest}"' in (ROOT / page).read_text()
+def test_the_command_requires_the_newest_python_and_its_ansible_core() -> None:
+    *_, newest = PYTHONS
+    project = read_project("pyproject.toml")["project"]
+    assert project["requires-python"] == f">={newest}"
+    assert (ROOT / ".python-version").read_text() == f"{newest}\n"
+    [ansible] = [Requirement(text) for text in project["dependencies"] if text.startswith("ansible-core")]
+    assert str(ansible.specifier).startswith(f"=={PYTHONS[newest]}.") and ansible.marker is None
+
+
+def test_the_agent_requires_the_oldest_python_and_the_linters_check_for_it() -> None:
+    oldest, *_ = PYTHONS
+    tools = read_project("pyproject.toml")["tool"]
+    assert read_project("agent/pyproject.toml")["project"]["requires-python"] == f">={oldest}"
+    assert tools["ruff"]["target-version"] == f"py{oldest.replace('.', '')}"
+    assert tools["mypy"]["python_version"] == oldest
+    assert f"\npython_version = {oldest}\n" in (ROOT / "collections/mypy.ini").read_text()
 
 
 def test_the_roles_name_the_distributions_of_the_table() -> None:

@@ -1,4 +1,4 @@
-"""SwarmModule with this environment's ansible-core. `tests/pythons` also has the newest one."""
+"""SwarmModule with this environment's ansible-core. `tests/pythons` also has an older one."""
 
 import json
 import subprocess

@@ -19,9 +19,12 @@ jobs:
       matrix:
         of: [main, release]
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0  # for the tags
+      - uses: actions/setup-python@v7
+        with:
+          python-version-file: .python-version
       - name: Take the packages of the newest release
         if: matrix.of == 'release'
         run: |

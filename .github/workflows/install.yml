@@ -21,7 +21,7 @@ jobs:
         runner: [ubuntu-24.04, ubuntu-24.04-arm]
         engine: [docker-ce, none]  # the runner's own, or Ubuntu's, which `swarm init` installs
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - name: Remove the runner's engine
         if: matrix.engine == 'none'
         run: |
@@ -31,7 +31,7 @@ jobs:
       - name: Make the runner a server with a firewall
         run: |
           sudo apt-get update
-          sudo apt-get install --yes openssh-server pipx ufw
+          sudo apt-get install --yes openssh-server ufw
           sudo systemctl start ssh
           sudo ufw allow ssh
           sudo ufw --force enable
@@ -44,10 +44,8 @@ jobs:
           address=$(hostname --all-ip-addresses | cut -d' ' -f1)
           ssh-keyscan "$address" >> ~/.ssh/known_hosts
           echo "SERVER=keeper@$address" >> "$GITHUB_ENV"
-      - name: Install the command
-        run: |
-          pipx install .
-          pipx environment --value PIPX_BIN_DIR >> "$GITHUB_PATH"
+      # As in the manual's pipelines. The runner's own Python is too old.
+      - run: pipx run uv tool install .
       - run: .github/first-deploy "$SERVER"
       - name: Show the logs
         if: failure()
@@ -63,17 +61,13 @@ jobs:
       matrix:
         runner: [macos-15, macos-15-intel]
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/setup-python@v5
-        with:
-          python-version: "3.15"
+      - uses: actions/checkout@v7
       # The runner has compilers, and a user may have none. So each dependency must come as a wheel.
       - name: Install the command
         run: |
-          python -m pip wheel --no-deps --wheel-dir "$RUNNER_TEMP" .
-          python -m venv "$RUNNER_TEMP/swarm"
-          "$RUNNER_TEMP/swarm/bin/pip" install --only-binary :all: "$RUNNER_TEMP"/*.whl
-          echo "$RUNNER_TEMP/swarm/bin" >> "$GITHUB_PATH"
+          pipx run uv build --wheel --out-dir "$RUNNER_TEMP"
+          pipx run uv tool install --no-build --with-executables-from ansible-core "$RUNNER_TEMP"/*.whl
+          pipx run uv tool dir --bin >> "$GITHUB_PATH"
       - name: Use what needs no server
         working-directory: ${{ runner.temp }}
         run: |

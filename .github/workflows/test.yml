@@ -14,21 +14,25 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 15
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/setup-python@v5
+      - uses: actions/checkout@v7
+      - uses: actions/setup-python@v7
         with:
-          python-version: "3.15"
-      - run: make check PYTHON=python3
+          python-version-file: .python-version
+      - run: make check
 
   test:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     # The tests start Docker engines and change the network, so they run as root on the machine itself.
+    # sudo resets PATH, so make needs the path of Python.
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0  # the upgrade tests install earlier releases from the history
-      - run: sudo make test
+      - uses: actions/setup-python@v7
+        with:
+          python-version-file: .python-version
+      - run: sudo make test PYTHON="$(command -v python3)"
 
   share:
     runs-on: ubuntu-24.04
@@ -38,7 +42,10 @@ jobs:
       matrix:
         share: [1, 2, 3, 4, 5, 6, 7]
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0
-      - run: sudo make test-share SHARE=${{ matrix.share }}
+      - uses: actions/setup-python@v7
+        with:
+          python-version-file: .python-version
+      - run: sudo make test-share SHARE=${{ matrix.share }} PYTHON="$(command -v python3)"

@@ -5,12 +5,20 @@ import os
 import subprocess
 from pathlib import Path
 
+import pytest
+
 ROOT = Path(__file__).resolve().parents[2]
 
 
 def git(*arguments: str, root: Path = ROOT) -> str:
     done = subprocess.run(["git", *arguments], cwd=root, capture_output=True, text=True, check=True)
     return done.stdout.strip()
+
+
+def skip_without_history() -> None:
+    """Skip a test that reads an earlier release, if this is a shallow clone."""
+    if git("-c", f"safe.directory={ROOT}", "rev-parse", "--is-shallow-repository") == "true":
+        pytest.skip("needs the history: git fetch --unshallow")
 
 
 def commit_number() -> int:

@@ -19,6 +19,7 @@ from swarm_agent.network.plan.proxies import ProxiedPort, plan_proxies
 from swarm_agent.network.plan.tables import HeldPort, Ipv6Limitations, NetworkTables
 from swarm_agent.pki import row_signatures
 from tests.releases.starts import LAST
+from tests.support.checked_out import skip_without_history
 
 from .test_plan import FACTS, INGRESS, row
 
@@ -75,6 +76,7 @@ def test_a_change_of_the_label_replaces_the_tasks(text, replaces):
 
 
 def load_released(path, monkeypatch):
+    skip_without_history()
     source = subprocess.run(["git", "show", f"{LAST}:agent/{path}"], capture_output=True, check=True).stdout
     package = path.rpartition("/")[0].replace("/", ".")
     module = types.ModuleType(f"{package}.released")

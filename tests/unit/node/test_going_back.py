@@ -14,6 +14,7 @@ from swarm_agent.model.objects import Node
 from swarm_agent.model.requests import JoinRequest
 from swarm_agent.pki import tls
 from swarm_agent.rpc.management_client import LeaderClient, RemoteError
+from tests.support.checked_out import skip_without_history
 from tests.support.waiting import until
 from tests.unit.node.two_managers import PATIENCE
 from tests.unit.node.whole_node import init_request
@@ -32,9 +33,10 @@ main()
 
 @pytest.fixture(scope="module")
 def sources(tmp_path_factory):
+    skip_without_history()
     command = ["git", "-c", f"safe.directory={ROOT}", "archive", f"{RELEASE}:agent", "swarm_agent"]
     done = subprocess.run(command, cwd=ROOT, capture_output=True, check=False)
-    assert done.returncode == 0, f"this test needs the history (git fetch --unshallow): {done.stderr.decode()}"
+    assert done.returncode == 0, done.stderr.decode()
     folder = tmp_path_factory.mktemp("release")
     subprocess.run(["tar", "-x", "-C", str(folder)], input=done.stdout, check=True)
     return folder

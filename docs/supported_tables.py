@@ -31,6 +31,7 @@ def listed(names: list[str], word: str) -> str:
 
 def summary() -> str:
     """Return the text for README.md."""
+    python = (ROOT / ".python-version").read_text().strip()
     oldest, *_, newest = PYTHONS
     tested = [row.name for row in DISTRIBUTIONS if row.tested != "no"]
     untested = [row.name for row in DISTRIBUTIONS if row.tested == "no"]
@@ -38,7 +39,7 @@ def summary() -> str:
         f"Hosts are tested with {listed(tested, 'and')}. The installer also accepts these, which are untested: "
         f"{', '.join(untested)}.\n"
         f"Installed Docker Engines ({ENGINES[0]} or newer) are kept; hosts without one get one.\n"
-        f"Your own computer needs Python {oldest} to {newest}.\n"
+        f"Hosts need Python {oldest} to {newest}. The command needs {python}, which uv downloads if you lack it.\n"
     )
 
 

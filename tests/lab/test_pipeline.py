@@ -87,7 +87,7 @@ class Runner:
     def github(self, commit):
         """Run the job, and return the result of its last step."""
         checkout, *steps = yaml.safe_load(GITHUB)["jobs"]["deploy"]["steps"]
-        assert checkout == {"uses": "actions/checkout@v4"}
+        assert checkout == {"uses": "actions/checkout@v7"}
         self.check_out(commit, "-B main")
         given = {f"${{{{ {'secrets' if 'KEY' in it else 'vars'}.{it} }}}}": text for it, text in self.values.items()}
         for step in steps:

@@ -1,4 +1,4 @@
-"""An unprivileged user's machine: a home folder, ssh, and `swarm` installed as pipx does it, alone on PATH.
+"""An unprivileged user's machine: a home folder, ssh, and `swarm` in an environment of its own, alone on PATH.
 
 ssh finds ~/.ssh through /etc/passwd. So each command gets a mount namespace in which that file lists the user, and this
 machine's accounts stay as they are.
@@ -12,6 +12,7 @@ import shlex
 import shutil
 import subprocess
 import sys
+import sysconfig
 from importlib import metadata
 from pathlib import Path
 
@@ -24,6 +25,7 @@ UID = 200_000 + os.getpid()  # no account and no parallel run has it
 COMMIT = "git add --all && git -c user.name=Test -c user.email=test@example.com commit --quiet --message Change"
 PATIENCE = 600  # seconds for one command on a busy machine
 PIPX = "pipx==1.7.1"  # as in Debian 13
+_UV_INDEX = ("UV_DEFAULT_INDEX", "UV_INDEX")
 _PACKAGED = (
     "pyproject.toml", "hatch_build.py", "LICENSE", "README.md", "agent", "collections", "client", "playbooks", "roles",
 )  # fmt: skip
@@ -41,12 +43,13 @@ class Laptop:
         self.cwd = self.home
         self.variables = {
             # The agent's packages come from this machine's package index.
-            **{name: text for name, text in os.environ.items() if name.startswith(("PIP_", "SSL_"))},
+            **{name: text for name, text in os.environ.items() if name.startswith(("PIP_", "SSL_", *_UV_INDEX))},
             **{name: text for name, text in os.environ.items() if name.lower().endswith("_proxy")},
             "HOME": str(self.home),
             "PATH": f"{folder}/bin:/usr/local/bin:/usr/bin:/bin",
             "LANG": "C.UTF-8",
             "TERM": "xterm",
+            "UV_PYTHON_DOWNLOADS": "never",
         }
 
     def create(self) -> None:
@@ -58,6 +61,8 @@ class Laptop:
         os.chown(self.home, UID, UID)
         (self.folder / "bin").mkdir()
         (self.folder / "bin" / "swarm").symlink_to(self.programs / "swarm")
+        # uv takes this one in place of a download. python3 stays the distribution's.
+        (self.folder / "bin" / f"python{sysconfig.get_python_version()}").symlink_to(Path(sys.executable).resolve())
         # As with Docker Desktop. It also keeps every default away from this machine's engine.
         self.run("docker context create desktop --docker host=unix://$HOME/engine.sock && docker context use desktop")
         run([sys.executable, "-m", "venv", "--without-pip", str(self.programs.parent)])
@@ -78,8 +83,12 @@ class Laptop:
         )
         self.variables["PATH"] = f"{self.programs}:{self.variables['PATH']}"
 
+    def install_uv(self) -> None:
+        """Put uv on PATH, so that the user can install the command."""
+        shutil.copy(Path(sys.executable).with_name("uv"), self.folder / "bin")
+
     def install_pipx(self) -> None:
-        """Put pipx on PATH, so that the user can install the command."""
+        """Put pipx on PATH, as on a pipeline's runner."""
         _pip("--python", self.programs / "python", "install", PIPX)
         (self.folder / "bin" / "pipx").symlink_to(self.programs / "pipx")
 

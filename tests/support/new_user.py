@@ -26,8 +26,8 @@ class User:
         self.values = self.addresses | {"notes.example.com": OWN_NAME}
 
     def become_owner(self, key, known_hosts):
-        """Provide what the first page asks for: pipx, a login as root, and the repository."""
-        self.laptop.install_pipx()
+        """Provide what the first page asks for: uv, a login as root, and the repository."""
+        self.laptop.install_uv()
         self.laptop.write(".ssh/id_ed25519", key.read_text(), "600")
         self.laptop.write(".ssh/known_hosts", known_hosts.read_text())
         repository = self.laptop.repository()

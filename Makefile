@@ -187,9 +187,10 @@ linearizability: $(VENV)/.made ## a long sweep of faults on three and five manag
 	SWEEPS=$(SWEEPS) SEED=$(SEED) $(PYTEST) -s tests/lab/test_linearizability.py
 
 fuzz: $(VENV)/.made ## coverage-guided fuzzing of the gossip's parsers (FUZZ_SECONDS=120)
-	$(BIN)/python -m pip install --quiet --disable-pip-version-check -e '.[fuzz]'
+	$(BIN)/uv venv --quiet --clear --no-project --python 3.14 .cache/atheris
+	$(BIN)/uv pip install --quiet --python .cache/atheris --group fuzz --requirement agent/requirements.txt
 	mkdir -p .cache/fuzz
-	$(BIN)/python tests/fuzz/gossip_packets.py .cache/fuzz -max_total_time=$(FUZZ_SECONDS) -max_len=3000 -artifact_prefix=.cache/
+	PYTHONPATH=client .cache/atheris/bin/python tests/fuzz/gossip_packets.py .cache/fuzz -max_total_time=$(FUZZ_SECONDS) -max_len=3000 -artifact_prefix=.cache/
 
 ##@ Generated files and packages
 

@@ -163,7 +163,7 @@ def seeds() -> list[bytes]:
 
 def main() -> None:
     if atheris is None:
-        sys.exit("atheris is not installed: pip install '.[fuzz]', or make fuzz, which does it")
+        sys.exit("atheris is not installed: run make fuzz")
     folder = Path(next((argument for argument in sys.argv[1:] if not argument.startswith("-")), ".cache/fuzz"))
     folder.mkdir(parents=True, exist_ok=True)
     for number, seed in enumerate(seeds()):

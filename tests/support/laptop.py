@@ -25,6 +25,7 @@ UID = 200_000 + os.getpid()  # no account and no parallel run has it
 COMMIT = "git add --all && git -c user.name=Test -c user.email=test@example.com commit --quiet --message Change"
 PATIENCE = 600  # seconds for one command on a busy machine
 PIPX = "pipx==1.7.1"  # as in Debian 13
+INTERPRETER = os.path.realpath(sys.executable)  # a link may lead through a home folder that the user cannot read
 _UV_INDEX = ("UV_DEFAULT_INDEX", "UV_INDEX")
 _PACKAGED = (
     "pyproject.toml", "hatch_build.py", "LICENSE", "README.md", "agent", "collections", "client", "playbooks", "roles",
@@ -62,10 +63,10 @@ class Laptop:
         (self.folder / "bin").mkdir()
         (self.folder / "bin" / "swarm").symlink_to(self.programs / "swarm")
         # uv takes this one in place of a download. python3 stays the distribution's.
-        (self.folder / "bin" / f"python{sysconfig.get_python_version()}").symlink_to(Path(sys.executable).resolve())
+        (self.folder / "bin" / f"python{sysconfig.get_python_version()}").symlink_to(INTERPRETER)
         # As with Docker Desktop. It also keeps every default away from this machine's engine.
         self.run("docker context create desktop --docker host=unix://$HOME/engine.sock && docker context use desktop")
-        run([sys.executable, "-m", "venv", "--without-pip", str(self.programs.parent)])
+        run([INTERPRETER, "-m", "venv", "--without-pip", str(self.programs.parent)])
 
     def install_wheel(self) -> None:
         """Install the checkout as it is now."""

@@ -290,3 +290,25 @@ async def test_a_renamed_database_does_not_start_beside_its_old_self(world):
     await world.remove("db")
     await create("store")
     await world.until(lambda: world.running("store"))
+
+
+@pytest.mark.parametrize(
+    ("source", "label", "is_refused"), [("data2", "", True), ("data2", "local", False), ("other", "", False)]
+)
+def test_a_stack_file_does_not_swap_a_services_data_for_an_empty_volume(source, label, is_refused):
+    def in_stack(volume, label=""):
+        spec = spec_of("shop_db", volume, label=label)
+        return replace(spec, labels={**spec.labels, STACK: "shop"})
+
+    def rename(tx, rng):
+        created = services.create_service(tx, in_stack("data"), rng)
+        for name in ("data", "other"):
+            tx.create(Volume(id=name, name=name, node_id="host1"))
+        with pytest.raises(InvalidArgument, match="empty volume") if is_refused else contextlib.nullcontext():
+            services.update_service(tx, created.id, created.version.index, in_stack(source, label), rng)
+        for name in ("data", "other"):
+            tx.delete(Volume, name)
+        return [mount.source for mount in tx.get(Service, created.id).spec.task_template.container.mounts]
+
+    sources = simulate(lambda world: world.store.update(lambda tx: rename(tx, world.rng)))
+    assert sources == ["data" if is_refused else source]

@@ -18,6 +18,7 @@ ERROR = "OCI runtime exec failed: no pg_dump\r\n"
 def test_only_a_failed_start_goes_to_standard_error(monkeypatch, capfd, pieces, code, printed):
     stream = Mock(read_frames=lambda terminal: ((STDOUT, it.encode()) for it in pieces))
     monkeypatch.setattr(attach, "_send_input", Mock())
+    monkeypatch.setattr(attach, "ask_for_end_mark", Mock(return_value={}))
     monkeypatch.setattr(exec_verb, "open_stream", Mock(return_value=stream))
     monkeypatch.setattr(exec_verb, "_exit_code", Mock(return_value=code))
     assert exec_verb._run_attached(Mock(), "id", False, Mock()) == code

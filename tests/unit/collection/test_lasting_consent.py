@@ -26,6 +26,7 @@ async def forget_first_deployment(shop):
     [
         ({}, {"environment": {"SECRET_KEY": "${SECRET_KEY}"}}, {}, "empty:SECRET_KEY"),
         ({}, {"environment": ["WEB_SECRET_KEY=$KEY"]}, {".env": "KEY=\n"}, "empty:KEY"),
+        ({}, {"environment": ["FLASK_SECRET_KEY"]}, {}, "empty:FLASK_SECRET_KEY"),
         ({}, {"env_file": ".env"}, {".env": "\ufeffADMIN_PASSWORD=\r\nA=1\r\n"}, "empty:ADMIN_PASSWORD"),
         ({}, {"env_file": "app.env"}, {"app.env": "JWT_SECRET=' '\n"}, "empty:app.env:JWT_SECRET"),
         (SECRET, {"secrets": ["secret_key"]}, {"key": "\n"}, "empty:secret_key"),
@@ -85,7 +86,12 @@ async def test_a_stack_file_gets_no_empty_signing_key(upgraded, project, stack, 
 
 
 @pytest.mark.parametrize(
-    "name", ["SECRET_KEY", "secret-key", "APP_KEY", "DJANGO_SECRET_KEY", "PAPERLESS_SECRET_KEY", "CMD_SESSION_SECRET"]
+    "name",
+    [
+        *("SECRET_KEY", "secret-key", "APP_KEY", "APP_KEYS", "DJANGO_SECRET_KEY", "PAPERLESS_SECRET_KEY", "Jwt__Key"),
+        *("CMD_SESSION_SECRET", "BETTER_AUTH_SECRET", "PAYLOAD_SECRET", "ACCESS_TOKEN_SECRET", "N8N_ENCRYPTION_KEY"),
+        *("WORDPRESS_AUTH_KEY", "HASURA_GRAPHQL_ADMIN_SECRET", "MEILI_MASTER_KEY"),
+    ],
 )
 def test_a_programs_own_key_is_a_signing_key(name):
     assert is_signing_key(name, "web", "example.test/paperless-ngx:2")

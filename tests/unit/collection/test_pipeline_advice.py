@@ -31,7 +31,7 @@ def list_advice(text, verbs):
 async def test_a_deploy_key_may_use_what_the_manual_gives_to_pipelines(ci, capsys):  # noqa: F811
     verbs = verbs_of(parser())
     advice = {line: page for page in FOR_USERS for line in list_advice(page.read_text(), verbs)}
-    assert {"deploy --prune", "rollback --yes", "deploy --pull"} <= advice.keys()
+    assert {"deploy --prune", "rollback --yes", "deploy --prune --pull --min-age 3d"} <= advice.keys()
     await ci.deploy(1)
 
     def run(line):

@@ -80,7 +80,7 @@ PORTS = [
     ("db:1", "ports: ['0.0.0.0:5432:5432', '6379:6379']", [5432]),
     ("db:1", "ports: ['[::]:5432:5432']", [5432]),
     ("db:1", "ports: [{target: 80, published: 81, host_ip: 127.0.0.1}, {target: 82, published: 82}]", [82]),
-    ("db:1", "ports: ['5432:5432/udp']", [5432]),
+    ("db:1", "ports: ['11211:11211/udp', '53:53/udp']", [53]),
     ("db:1", "ports: ['8086:80']", [80]),
     ("redis:8", "ports: ['6380:6380']", []),
     ("clickhouse/clickhouse-server", "ports: ['8123:8123']", []),

@@ -2,6 +2,7 @@
 
 import base64
 import io
+import json
 import tarfile
 
 import pytest
@@ -9,6 +10,7 @@ import pytest
 from swarm_client.compose.image_secrets import trace_files
 from swarm_client.compose.nodes import Findings
 from swarm_client.compose.project import Request, load_project
+from swarm_client.compose.secret_files import holds_secrets
 from swarm_client.compose.translation import translate_project
 from swarm_client.deploy.checks.secret_files import check_secret_files
 from swarm_client.deploy.desired import Desired
@@ -259,3 +261,58 @@ def test_the_target_and_the_arguments_choose_what_is_copied():
     dockerfile = "FROM a AS first\nARG FROM=src\nCOPY $FROM /app\nFROM b"
     arguments = ["--target=first", "--build-arg=FROM=."]
     assert trace_files(dockerfile, arguments, {"": {"/.env": ".env"}}) == {"/app/.env": ".env"}
+
+
+OPENSSH_KEY = "-----BEGIN OPENSSH PRIVATE KEY-----\nb3BlbnNzaC1rZXktdjEAAAAABG5vbmUAAAAEbm9uZQ\n"
+LEFTOVERS = {
+    **dict.fromkeys([".env~", ".env.swp", ".env copy", ".ENV", ".envrc", "env.txt"], ENV),
+    **dict.fromkeys([".git-credentials", ".npmrc", ".htpasswd", ".vscode/sftp.json", ".aws/credentials"], "a"),
+    **dict.fromkeys(["docker-compose.prod.yml", "compose.yaml.bak", "stack.yml"], "services:\n  db: {}\n"),
+    "dump.sql": "COPY users",
+    "deploy": OPENSSH_KEY,
+    "service-account.json": json.dumps({"private_key": OPENSSH_KEY}),
+}
+PUBLIC = {
+    ".well-known/security.txt": "a",
+    "openapi.yml": "paths: {}\n",
+    "keys.js": 'if (text.startsWith("-----BEGIN PRIVATE KEY-----")) parse(text);',
+    "index.html": OPENSSH_KEY,
+}
+
+
+@each_route
+def test_a_static_site_gets_no_copy_of_a_secret_and_no_tools_login(project, route):
+    (project.path / "password").unlink()
+    for name, text in (LEFTOVERS | PUBLIC).items():
+        project.write(name, text)
+    (project.path / "windows.env").write_text(ENV, encoding="utf-16")
+    result = Result(project, {"web": {**SITE, **route}})
+    assert sorted(result.files()) == sorted(f"/www/{name}" for name in PUBLIC) and result.asked == []
+    assert all(name in result.notes for name in LEFTOVERS)
+
+
+def test_a_php_site_keeps_its_schema_and_apaches_users_without_a_question(project):
+    (project.path / "password").unlink()
+    fill(project, "index.php schema.sql .htaccess .htpasswd .npmrc")
+    result = Result(project, {"web": {"image": "php:apache", "volumes": [".:/var/www/html:ro"]}})
+    names = [path.removeprefix("/var/www/html/") for path in sorted(result.files())]
+    assert (names, result.asked) == ([".htaccess", ".htpasswd", "index.php", "schema.sql"], [])
+
+
+@pytest.mark.parametrize(
+    ("service", "files", "target"),
+    [
+        ({"image": "oven/bun", "command": "bun server.ts"}, {"index.html": "a"}, "/app"),
+        ({"image": "node"}, {"index.html": "a", "package.json": '{"devDependencies": {"vite": "8"}}'}, "/app"),
+        ({"image": "php:8-apache"}, {"artisan": "a", "public/index.php": "a"}, "/var/www/html"),
+    ],
+)
+def test_a_program_that_may_load_and_serve_its_env_file_is_asked_about(project, service, files, target):
+    for name, text in {**files, ".env": ENV}.items():
+        project.write(name, text)
+    assert Result(project, {"web": {**service, "volumes": [f".:{target}:ro"]}}).asked == [f"web:{target}/.env"]
+
+
+def test_an_env_file_with_only_public_values_holds_no_secret(project):
+    project.write(".env", "VITE_API_URL=https://a.test\n")
+    assert not holds_secrets(str(project.path / ".env"))

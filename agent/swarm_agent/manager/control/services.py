@@ -143,6 +143,7 @@ def update_service(
             require_manual_runs(spec)
         volume_defaults.check_default(tx, spec)
         volume_defaults.check_lost_host(tx, spec, service.spec)
+        volume_defaults.check_renamed_volumes(tx, spec, service.spec)
         volume_rules.release_local_volumes(tx, spec, service.spec)
         is_unproven = update_state(service) in _UNFINISHED or _has_continued_in_vain(tx, service)
         changed = with_new_spec(service, spec, tx.now, keeps_previous=keeps_previous and is_unproven)

@@ -15,7 +15,6 @@ from msgspec.structs import replace
 
 from swarm_agent.access.ownership import Owners
 from swarm_agent.manager.predicates import mode_of, occupies_node
-from swarm_agent.manager.scheduler.mobility import is_on_every_host
 from swarm_agent.model.errors import InvalidArgument, concerning
 from swarm_agent.model.levels import V0_5, V0_11
 from swarm_agent.model.objects import Task
@@ -29,6 +28,7 @@ from swarm_agent.model.volume.volume_labels import (
     SHARED,
     find_host_rule,
     is_managed,
+    is_on_every_host,
     list_common_mounts,
     local_mounts,
     may_follow_volumes,
@@ -93,6 +93,22 @@ def check_lost_host(view: Reader, spec: ServiceSpec, old: ServiceSpec) -> None:
         advice = f"add the constraint to its file, or label it {LABEL}={LOCAL} if every host has that data"
         with concerning("Placement"):
             raise InvalidArgument(f"{fact}; {advice}")
+
+
+def check_renamed_volumes(view: Reader, spec: ServiceSpec, old: ServiceSpec) -> None:
+    """Raise InvalidArgument if a stack file would give a folder a new volume instead of a managed one."""
+    if not stack_in(spec.labels) or follows_compose(spec.labels) or spec.labels.get(LABEL) != MANAGED:
+        return
+    former = {it.target: name_of(it, old.name, 1) for it in local_mounts(old.task_template) if not it.read_only}
+    with_data = set(former.values()) - {"", *_list_unowned(view, old)}
+    left = with_data - {name_of(mount, spec.name, 1) for mount in local_mounts(spec.task_template)}
+    for mount in local_mounts(spec.task_template):
+        name, before = name_of(mount, spec.name, 1), former.get(mount.target)
+        if before in left and name in _list_unowned(view, spec) and not _count_copies(view, name):
+            fact = f"service {spec.name} would get the empty volume {name} at {mount.target} instead of {before}"
+            advice = f"to keep the data, give the volume `name: {before}`; to start empty, remove the service first"
+            with concerning("Mounts"):
+                raise InvalidArgument(f"{fact}; {advice}")
 
 
 def _list_constraints(spec: ServiceSpec) -> set[str]:

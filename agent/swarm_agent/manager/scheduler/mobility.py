@@ -7,21 +7,14 @@ import posixpath
 from swarm_agent.manager.predicates import Mode, is_live, mode_of
 from swarm_agent.model.objects import Service, Task
 from swarm_agent.model.service.extensions import may_rebalance
-from swarm_agent.model.volume.volume_labels import LABEL, LOCAL, local_mounts
+from swarm_agent.model.volume.volume_labels import LABEL, LOCAL, is_on_every_host, local_mounts
 from swarm_agent.store.view import Reader
-
-_ON_EVERY_HOST = ("/dev/", "/proc/", "/run/", "/sys/", "/tmp/", "/var/run/", "/etc/localtime/", "/etc/timezone/")
 
 
 def host_folders(task: Task) -> list[str]:
     """The task's bind mounts that may have other files on another host."""
     paths = (posixpath.normpath(one.source) for one in task.spec.container.mounts if one.type == "bind")
     return [path for path in paths if not is_on_every_host(path)]
-
-
-def is_on_every_host(path: str) -> bool:
-    """Return whether a host's path belongs to its system, and so holds no service's data."""
-    return f"{path}/".startswith(_ON_EVERY_HOST)
 
 
 def has_data(service: Service, task: Task) -> bool:

@@ -40,6 +40,12 @@ MAX_REPORTED = 2000
 
 _SLOT = re.compile(r"\{\{\s*\.Task\.Slot\s*\}\}")
 _SERVICE = re.compile(r"\{\{\s*\.Service\.Name\s*\}\}")
+_ON_EVERY_HOST = ("/dev/", "/proc/", "/run/", "/sys/", "/tmp/", "/var/run/", "/etc/localtime/", "/etc/timezone/")
+
+
+def is_on_every_host(path: str) -> bool:
+    """Return whether a host's path belongs to its system, and so holds no service's data."""
+    return f"{path}/".startswith(_ON_EVERY_HOST)
 
 
 def is_managed(labels: Mapping[str, str]) -> bool:

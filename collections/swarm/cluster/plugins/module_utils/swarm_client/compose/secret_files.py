@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterator
 from itertools import islice
 
 from ..resources.inputs import is_env_name
+from ..rules.address_ranges import decode_text
 from .folder_files import is_tracked
 from .project import Project
 from .request import CLUSTER, SHELL, read_local_file
@@ -21,11 +22,18 @@ _SECRET_NAME = re.compile(r"(?i)(.*_)?(\w*PASSW(OR)?D|PASS|PWD|PASSPHRASE|SECRET
 _PUBLIC_NAME = re.compile(r"(VITE|REACT_APP|VUE_APP|GATSBY)_.*|(.*_)?(PUBLIC|PUBLISHABLE)_.*")
 _PASSWORD_IN_URL = re.compile(r"://[^/\s:@]*:[^/\s@$]+@")
 _KEY_NAME = re.compile(r".*\.(key|pem)|id_(rsa|dsa|ecdsa|ed25519)")
+_KEY_WITH_BODY = re.compile(rb"PRIVATE KEY-----(\\[rn]|\s)+[A-Za-z0-9+/]{32}")  # also as a string of JSON
+_OF_PAGES = re.compile(r"(?i).*\.(html?|css|[cm]?js|map|md|php|svg|png|jpe?g|gif|webp|avif|ico|woff2?|ttf|pdf|mp[34])")
+_COPY_OF_ENV_FILE = re.compile(r"(?i)\.?env(rc|[.~ _-].*)?")
+_LOGIN_OF_TOOL = re.compile(r"(.*/)?(\.(git-credentials|npmrc|netrc|pgpass|pypirc)|\.(aws|ssh|docker|vscode|idea)/.*)")
+_YAML_NAME = re.compile(r".*\.ya?ml([.~].*)?")
+_DUMP_NAME = re.compile(r".*\.(sql|dump)(\.(gz|xz|zst))?")
 
 _FRAMEWORKS = ("manage.py", "artisan", "bin/console", "config.ru", "mix.exs")
 """Their projects read `.env`, and serve only a subfolder."""
 _MANIFESTS = ("composer.json", "requirements.txt", "pyproject.toml", "Pipfile", "Gemfile", "package.json")
 _ENV_READER = re.compile(rb"(?i)dot_?env|decouple|django-environ|pydantic.settings|--env-file|(?<![\w)\]])\.env\b")
+_FRAMEWORK_READER = re.compile(rb'"(vite|next|nuxt|astro)"\s*:')  # in package.json; they load the file themselves
 _MOST_SOURCES, _LARGEST_SOURCE = 500, 256 << 10
 
 
@@ -54,14 +62,14 @@ def is_env_file(path: str, project: Project) -> bool:
 def holds_secrets(path: str, read: Callable[[str], bytes] = read_local_file) -> bool:
     """Return whether an env file may hold a secret: any value if git lacks it, or else one that looks like a secret."""
     try:
-        text = read(path).decode("utf-8-sig", "replace")
+        text = decode_text(read(path))
     except OSError:  # a folder or a broken link; sending an unreadable file reports that
         return False
     entries = [(name, value) for name, value in _ASSIGNMENT.findall(text) if not name.startswith("COMPOSE_")]
     values = {name: value for name, value in entries if not _NO_VALUE.fullmatch(value)}
     if any(_looks_secret(name, value) for name, value in values.items()):
         return True
-    return bool(values) and not is_tracked(path)
+    return not all(map(_PUBLIC_NAME.fullmatch, values)) and not is_tracked(path)
 
 
 def _looks_secret(name: str, value: str) -> bool:
@@ -70,8 +78,42 @@ def _looks_secret(name: str, value: str) -> bool:
 
 
 def is_private_key(path: str) -> bool:
-    """Return whether a file has the name and the text of a private key."""
-    return bool(_KEY_NAME.fullmatch(os.path.basename(path))) and b"PRIVATE KEY-----" in _read_start(path)
+    """Return whether a file has a private key. A page or a script may show one as an example."""
+    name = os.path.basename(path)
+    if _OF_PAGES.fullmatch(name):
+        return False
+    text = _read_start(path)
+    return b"PRIVATE KEY-----" in text and bool(_KEY_NAME.fullmatch(name) or _KEY_WITH_BODY.search(text))
+
+
+def is_leftover(path: str, relative: str) -> bool:
+    """Return whether a file may have secrets, and no service reads it: an editor's copy of an env file, a tool's login,
+    or another compose file. `relative` is its path in the mounted folder."""
+    name = os.path.basename(path)
+    if _LOGIN_OF_TOOL.fullmatch(relative):
+        return True
+    if _YAML_NAME.fullmatch(name):
+        return bool(re.search(rb"(?m)^services:\s*\n\s+[\w.-]+:", _read_start(path))) and _has_compose_name(name)
+    is_other_file = _TEMPLATE.search(name) or _OF_PAGES.fullmatch(name) or name.endswith(_CODE)
+    return bool(_COPY_OF_ENV_FILE.fullmatch(name)) and not is_other_file and _may_have_values(path)
+
+
+def _has_compose_name(name: str) -> bool:
+    return "compose" in name or "stack" in name  # Symfony's services.yaml has the same top-level key
+
+
+def _may_have_values(path: str) -> bool:
+    return path.endswith(".swp") or holds_secrets(path)  # vim's copy is binary
+
+
+def is_for_server_only(path: str) -> bool:
+    """Return whether a file is a list of users or a database's dump, which an application may read.
+
+    Apache never serves the users beside its `.htaccess`, and a dump in git may be meant for download."""
+    folder, name = os.path.split(path)
+    if name == ".htpasswd":
+        return not os.path.isfile(os.path.join(folder, ".htaccess"))
+    return bool(_DUMP_NAME.fullmatch(name)) and not is_tracked(path)
 
 
 def has_framework(folder: str) -> bool:
@@ -82,7 +124,8 @@ def has_framework(folder: str) -> bool:
 def reads_env_file(folder: str) -> bool:
     """Return whether a program in this folder seems to read an env file."""
     sources = islice(_list_sources(folder), _MOST_SOURCES)
-    return has_framework(folder) or any(_ENV_READER.search(_read_start(path)) for path in sources)
+    texts = map(_read_start, sources)
+    return has_framework(folder) or any(_ENV_READER.search(text) or _FRAMEWORK_READER.search(text) for text in texts)
 
 
 def _list_sources(folder: str) -> Iterator[str]:

@@ -34,6 +34,7 @@ _STATIC_ROOTS = ("/usr/share/nginx/html", "/usr/local/apache2/htdocs", "/usr/sha
 DOCUMENT_ROOTS = (*_STATIC_ROOTS, "/var/www/html", "/var/www/localhost/htdocs", "/srv/http")
 PAGES = ("index.html", "index.htm", "index.php")
 _PUBLIC_FOLDERS = ("public", "web")
+_MOST_NAMED = 40
 _NOBODY = ("nobody", "65534")
 
 
@@ -71,6 +72,8 @@ class ServedMount:
                 self.withheld.add(path)
             elif self._is_secret(path):
                 doubtful += self._withhold_unless_needed(path)
+            elif self._is_never_served(path):
+                self.withheld.add(path)
             elif self._is_private(path):
                 private += self._withhold_unless_needed(path)
         for path in doubtful:
@@ -99,7 +102,7 @@ class ServedMount:
 
     def _judge_folder(self, folder: str) -> bool:
         """Return whether the service may serve the files of a folder in the mount."""
-        if self._is_static_root or self._has_whole_project:
+        if self._is_static_root or self._has_whole_project or self._is_root_of_php_image():
             return True
         around = self._list_folders_around(folder)
         if any(map(secret_files.has_framework, around)):
@@ -107,6 +110,14 @@ class ServedMount:
         has_public_folder = any(os.path.isdir(os.path.join(self._source, name)) for name in _PUBLIC_FOLDERS)
         is_document_root = any(is_inside(self._target, it) for it in DOCUMENT_ROOTS) and not has_public_folder
         return is_document_root or bool(self._list_pages(folder))
+
+    def _is_root_of_php_image(self) -> bool:
+        """Return whether this is the document root of PHP's own image with Apache, and no mount configures another."""
+        image = self._service.get("image", "")
+        is_plain = name_program(image) == "php" and "apache" in image and self._service["build"].value is None
+        targets = [it.get("target", "") for it in (*self._service["volumes"], *self._service["configs"])]
+        is_configured = self._command or any(is_inside(target, "/etc/apache2") for target in targets)
+        return is_plain and not is_configured and self._target == "/var/www/html"
 
     def _list_folders_around(self, folder: str) -> list[str]:
         """Return a folder and its parents, up to the top of the mount."""
@@ -127,6 +138,10 @@ class ServedMount:
         if any(secret_files.is_env_file(name, self._project) for name in names):
             return secret_files.holds_secrets(path, self._project.request.read)
         return any(map(secret_files.is_private_key, names))
+
+    def _is_never_served(self, path: str) -> bool:
+        is_leftover = secret_files.is_leftover(path, os.path.relpath(path, self._source))
+        return is_leftover or (self._is_static and secret_files.is_for_server_only(path))
 
     def _is_private(self, path: str) -> bool:
         """Return whether the user has hidden a file. PHP runs its files, and a hidden index page hides nothing."""
@@ -155,10 +170,12 @@ class ServedMount:
             return True
         if self._is_static:
             return False
-        return not secret_files.is_env_file(path, self._project) or secret_files.reads_env_file(self._source)
+        runs_bun = "bun" in (name_program(self._service.get("image", "")), *self._command.split())  # it loads .env
+        is_env_file = secret_files.is_env_file(path, self._project)
+        return not is_env_file or runs_bun or secret_files.reads_env_file(self._source)
 
     def _join_targets(self, paths: list[str]) -> str:
-        return join_names([self.locate(path) for path in paths])
+        return join_names([self.locate(path) for path in paths], _MOST_NAMED)
 
     def _ask(self, target: str, text: str) -> None:
         fact = self._item.locate_message(f"{self._short} {text}")

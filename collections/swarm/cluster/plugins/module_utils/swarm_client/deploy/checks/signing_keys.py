@@ -26,7 +26,7 @@ def check_signing_keys(desired: Desired) -> Iterator[Finding]:
 
 def _check_variables(desired: Desired) -> Iterator[Finding]:
     for short, given in desired.services.items():
-        for variable, value in given["env"].items():
+        for variable, value in (_list_unset(desired, short) | given["env"]).items():
             if value.strip() or not is_signing_key(variable, short, given["image"]):
                 continue
             for name in _list_required_inputs(desired, short, variable):
@@ -35,6 +35,12 @@ def _check_variables(desired: Desired) -> Iterator[Finding]:
                 fact = f"{source} is empty or not set{place}, and with an empty {variable} {_RISK}"
                 remedy = f"Give it a value, or store one with `swarm env set {source}`."
                 yield Finding(EMPTIED, inputs.name_subject(name), fact, remedy, is_lasting=True)
+
+
+def _list_unset(desired: Desired, short: str) -> dict[str, str]:
+    """Return the names under `environment` that have no value there. The program may then use a known default."""
+    uses = (it for it in desired.variables.get("uses", []) if it["service"] == short)
+    return {it["name"]: "" for it in uses if it["part"] == f"variable {it['name']}"}
 
 
 def _list_required_inputs(desired: Desired, short: str, variable: str) -> list[str]:
@@ -46,6 +52,8 @@ def _list_required_inputs(desired: Desired, short: str, variable: str) -> list[s
         return [] if variable in optional else [variable]
     uses = desired.variables.get("uses", [])
     names = [it["name"] for it in uses if (it["service"], it["part"]) == (short, f"variable {variable}")]
+    if variable not in desired.services[short]["env"]:
+        return names
     return [name for name in names if name in required or inputs.split_entry(name)[0] == variable != name]
 
 

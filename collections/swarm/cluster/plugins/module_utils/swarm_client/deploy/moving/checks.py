@@ -196,13 +196,10 @@ def _compare_settings(service: str, desired: Desired, plan: Plan, project: Proje
         yield Finding(SETTING, f"{service}.replicas", fact, f"To keep the number, write `scale: {len(containers)}`.")
 
 
-def _list_public_targets(container: Container) -> set[int]:
-    """Return the container's TCP ports that are published on all addresses."""
-    found = set()
-    for target, bindings in (read(container.inspected, "HostConfig.PortBindings") or {}).items():
-        if target.endswith("/tcp") and any(it["HostIp"] in _EVERYWHERE for it in bindings or ()):
-            found.add(int(target.removesuffix("/tcp")))
-    return found
+def _list_public_targets(container: Container) -> set[str]:
+    """Return the container's ports that are published on all addresses, as 5432/tcp."""
+    published = read(container.inspected, "HostConfig.PortBindings") or {}
+    return {port for port, bindings in published.items() if any(it["HostIp"] in _EVERYWHERE for it in bindings or ())}
 
 
 def _compare_ports(container: Container, spec: ServiceSpec) -> Iterator[Finding]:

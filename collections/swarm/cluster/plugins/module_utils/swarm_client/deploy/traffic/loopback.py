@@ -46,9 +46,7 @@ class _Server:
 
     def explain_risk(self, protocol: str, target: int) -> str:
         """Return why a port should not be public, or ""."""
-        if protocol != "tcp":
-            return ""
-        if self.guarded_ports & {ANY_PORT, target}:
+        if protocol == "tcp" and self.guarded_ports & {ANY_PORT, target}:
             return "bypasses the guard of its route"
         program = programs.BY_PORT.get(target) or self.program
         return f"leads to {program.title}" if program and not program.has_outside_clients else ""
@@ -61,21 +59,22 @@ class RiskyPort:
     service: str
     published: int | None
     target: int
+    protocol: str
     is_host_mode: bool
     risk: str
 
     @property
     def name(self) -> str:
         """Return the port as the labels write it."""
-        return format_port(self.published, self.target, "tcp")
+        return format_port(self.published, self.target, self.protocol)
 
     def describe(self) -> str:
         """Return the port as the subject of a sentence."""
-        return f"port {self.published or self.target}/tcp of {self.service}"
+        return f"port {self.published or self.target}/{self.protocol} of {self.service}"
 
     def advise_opening(self) -> str:
         """Return the edit that makes the port public."""
-        return f'If everyone should reach it, write "0.0.0.0:{self.published or ""}:{self.target}".'
+        return f'If everyone should reach it, write "0.0.0.0:{self.name.removesuffix("/tcp")}".'
 
 
 def list_risky_ports(desired: Desired, short: str) -> Iterator[RiskyPort]:
@@ -90,7 +89,7 @@ def list_risky_ports(desired: Desired, short: str) -> Iterator[RiskyPort]:
         is_opened = format_port(published, target, protocol) in step.get("opened_ports", ())
         risk = server.explain_risk(protocol, target)
         if risk and not is_limited and not is_opened:
-            yield RiskyPort(short, published, target, port["mode"] == "host", risk)
+            yield RiskyPort(short, published, target, protocol, port["mode"] == "host", risk)
 
 
 def limit_ports(desired: Desired) -> Desired:
@@ -122,21 +121,21 @@ def review_limited_ports(desired: Desired, state: State, plan: Plan) -> Iterator
     """Yield a finding for each risky port that is new or public. `desired` is the project before `limit_ports`."""
     for short in desired.services:
         present = state.find_spec(short) or {}
-        public_targets = {port.target for port in list_public_ports(present) if port.protocol == "tcp"}
+        public_targets = {f"{port.target}/{port.protocol}" for port in list_public_ports(present)}
         for port in list_risky_ports(desired, short):
             if port.is_host_mode:
                 yield _refuse_host_mode(desired, port)
-            elif port.target in public_targets:
+            elif f"{port.target}/{port.protocol}" in public_targets:
                 yield _ask_to_close(desired, port, "is public")
             elif short in plan.services and f"{ADDRESS}:{port.name}" not in labels_of(present).get(BOUND_PORTS, ""):
                 fact = f"The {port.describe()} {port.risk}, so it listens only on {ADDRESS}"
                 yield Finding(LOOPBACK, f"{short}:{port.target}", fact, port.advise_opening(), Severity.NOTE)
 
 
-def check_moved_ports(desired: Desired, short: str, public_targets: Collection[int]) -> Iterator[Finding]:
+def check_moved_ports(desired: Desired, short: str, public_targets: Collection[str]) -> Iterator[Finding]:
     """Yield a finding for each risky port that a container of Compose has on all addresses."""
     for port in list_risky_ports(desired, short):
-        if port.target in public_targets and not port.is_host_mode:
+        if f"{port.target}/{port.protocol}" in public_targets and not port.is_host_mode:
             yield _ask_to_close(desired, port, "is public under Compose")
 
 
@@ -167,6 +166,6 @@ def check_reopened_ports(plan: Plan) -> Iterator[Finding]:
         already_public = list_public_ports(change.current["Spec"] if change.current else {})
         for port, risk in find_open_ports(change.spec).items():
             if port not in already_public:
-                number = port.published or port.target
-                fact = f"after the rollback, port {number}/tcp of {short} is open to everyone {port.where}, and {risk}"
+                name = f"{port.published or port.target}/{port.protocol}"
+                fact = f"after the rollback, port {name} of {short} is open to everyone {port.where}, and {risk}"
                 yield Finding(OPEN, f"{change.name}:{port.target}", fact)

@@ -312,3 +312,17 @@ def test_a_stack_file_does_not_swap_a_services_data_for_an_empty_volume(source, 
 
     sources = simulate(lambda world: world.store.update(lambda tx: rename(tx, world.rng)))
     assert sources == ["data" if is_refused else source]
+
+
+def test_two_databases_may_share_a_folder_for_dumps():
+    def create_both(tx, rng):
+        for name, target in (("redis", "/data"), ("mariadb", "/var/lib/mysql")):
+            spec = spec_of(name, name, label="")
+            [own] = spec.task_template.container.mounts
+            mounts = [replace(own, target=target), replace(own, source="dumps", target="/dumps")]
+            container = replace(spec.task_template.container, image=name, mounts=mounts)
+            spec = replace(spec, task_template=replace(spec.task_template, container_spec=container))
+            yield services.create_service(tx, spec, rng).spec.labels["swarm.volumes"]
+
+    labels = simulate(lambda world: world.store.update(lambda tx: list(create_both(tx, world.rng))))
+    assert labels == ["managed", "managed"]

@@ -154,6 +154,11 @@ def test_a_rollback_says_what_it_opens_again():
     assert "Becomes public: port 6379/tcp of db, on every host." in plan.notes
     assert ["Redis" in it.fact for it in check_reopened_ports(plan)] == [True]
 
+    guarded = service()
+    guarded["Spec"]["Labels"] |= {"swarm.http.host": "a.test", "swarm.http.basic_auth": "users"}
+    plan = plan_rollback(State("shop", all_services=[guarded]), {"shop_db": service(80)})
+    assert [it.subject for it in check_reopened_ports(plan)] == ["shop_db:80"]
+
 
 @pytest.mark.parametrize(
     ("mode", "addresses", "public"),
@@ -185,3 +190,15 @@ async def test_a_plain_service_of_an_earlier_release_keeps_its_bypass(upgraded, 
         earlier.setattr("swarm_agent.manager.control.routes._check_new_bypasses", lambda *_: None)
         await module("swarm_service", image="a", **given)
     assert (await module("swarm_service", image="b", **given))["changed"]
+
+
+@pytest.mark.parametrize("mode", ["stack", "compose"])
+@pytest.mark.parametrize(("ports", "asks"), [("'8080:80'", True), ("'0.0.0.0:8080:80'", False)])
+async def test_a_port_opens_only_on_order_when_its_guarded_route_goes(upgraded, project, stack, mode, ports, asks):
+    write(project, route(GUARD))
+    await stack(mode)
+    write(project, f"ports: [{ports}]")
+    assert (":80" in (await stack(mode)).get("msg", "")) == asks
+    assert list_public_targets(upgraded) == ([] if asks else [80])
+    await stack(mode, allow=["open:shop_db:80"])
+    assert list_public_targets(upgraded) == [80]

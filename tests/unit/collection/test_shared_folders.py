@@ -2,6 +2,8 @@
 
 import subprocess
 
+import pytest
+
 from swarm_client.api.parts import container_of, file_name_of, labels_of
 from tests.support.findings import refusals_of
 
@@ -62,3 +64,18 @@ def test_a_reader_gets_no_config_at_a_path_that_its_volume_lacks(world):
     world.services = {"web": REPLICAS, **{name: {"image": "i", "volumes": [it]} for name, it in readers.items()}}
     changes = world.plan().services
     assert [name for name, it in changes.items() if container_of(it.spec).get("Configs")] == ["web"]
+
+
+@pytest.mark.parametrize(
+    ("image", "volumes", "labels", "is_refused"),
+    [
+        ("postgres", ["./www:/var/lib/postgresql/data"], {}, True),
+        ("postgres", ["/srv/db:/var/lib/postgresql/data"], {}, True),
+        ("redis", ["./www:/data"], {}, True),
+        ("redis", ["./www:/data"], {"swarm.volumes": "shared"}, False),
+        ("wiki", ["./www:/data"], {}, False),
+    ],
+)
+def test_replicas_of_a_database_share_no_files(world, image, volumes, labels, is_refused):
+    world.services = {"web": {**REPLICAS, "image": image, "volumes": volumes, "labels": labels}}
+    assert any("destroys the data" in it for it in refusals_of(world.plan())) == is_refused

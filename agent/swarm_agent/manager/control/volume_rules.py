@@ -35,7 +35,7 @@ from swarm_agent.model.volume.volumes import Volume, VolumeState
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
 from swarm_client.rules.folders import SCRATCH, clean_path
-from swarm_client.rules.programs import recognise_program
+from swarm_client.rules.programs import recognise_program, select_data_targets
 
 from . import levels
 from .volume_defaults import list_sharers
@@ -143,11 +143,14 @@ def _check_second_database(view: Reader, spec: ServiceSpec) -> None:
 
 
 def _list_database_mounts(spec: ServiceSpec) -> list[Mount]:
-    """Return the volumes that a service writes to, if it has replicas of a well-known database."""
+    """Return the volumes with the data of a service that has replicas of a well-known database."""
     written = [mount for mount in local_mounts(spec.task_template) if not mount.read_only]
     program = recognise_program(spec.labels, [spec.task_template.container.image])
     has_replicas = spec.mode.replicated is not None and count_at_once(spec) > 0
-    return written if has_replicas and program is not None and program.is_database else []
+    if not has_replicas or program is None or not program.is_database:
+        return []
+    targets = select_data_targets(program, [mount.target for mount in written])
+    return [mount for mount in written if mount.target in targets]
 
 
 def _read_command(spec: ServiceSpec) -> list[str]:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import posixpath
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
 
 from .folders import clean_path, is_inside
@@ -133,3 +133,10 @@ def recognise_program(labels: Mapping[str, str], images: Iterable[str], targets:
             if any(is_inside(target, folder) for folder in program.folders):
                 return program
     return None
+
+
+def select_data_targets(program: Program, targets: Collection[str]) -> set[str]:
+    """Return which of a service's writable mounts hold the program's data. If none is at a usual place, any may."""
+    usual = (*program.folders, "/data")
+    found = {it for it in targets if any(is_inside(clean_path(it), folder) for folder in usual)}
+    return found or set(targets)

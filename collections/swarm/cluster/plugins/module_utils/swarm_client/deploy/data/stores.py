@@ -12,7 +12,7 @@ from ...api.schema import ServiceSpec
 from ...resources.service_values import mode_of
 from ...resources.stack import NAMESPACE
 from ...resources.stack_successors import shares_data
-from ...rules.programs import BUILDS, recognise_program
+from ...rules.programs import BUILDS, Program, recognise_program
 from ..desired import Desired
 from ..state import list_mounts
 
@@ -29,10 +29,15 @@ def is_database(spec: ServiceSpec, base: str = "") -> bool:
 
 def declares_database(desired: Desired, short: str) -> bool:
     """Return whether a service of the files is a well-known database."""
+    return find_declared_database(desired, short) is not None
+
+
+def find_declared_database(desired: Desired, short: str) -> Program | None:
+    """Return the well-known database that a service of the files runs."""
     given, base = desired.services[short], desired.steps[short].get("base_image", "")
     targets = [mount["target"] for mount in given["mounts"] if not mount.get("readonly")]
     program = recognise_program(given["labels"], [base, given["image"]], targets)
-    return program is not None and program.is_database
+    return program if program is not None and program.is_database else None
 
 
 def is_application(spec: ServiceSpec, others: Iterable[ServiceSpec]) -> bool:

@@ -25,7 +25,7 @@ from ...rules.label_rules import Place
 from ...rules.label_table import TABLE
 from ..changes import INVALID, LOW_LEVEL, NOT_APPLIED, TWO_WRITERS, BuildImage, DeclareService, Plan, Remove, Repeat
 from ..checks import ownership
-from ..data import backup_plans, gaps, kept_folders, merges, project_folders, renames, storage, writes
+from ..data import backup_plans, gaps, kept_folders, merges, project_folders, renames, storage, twins, writes
 from ..data.kept_folders import Folders
 from ..desired import Desired, Options
 from ..graphs import Needs, add_waits, sort_needs
@@ -45,6 +45,8 @@ def make_plan(desired: Desired, state: State, options: Options) -> Plan:
     plan.findings += guards.check_dropped_guards(state, plan, is_preview=bool(desired.preview))
     plan.findings += guards.warn_of_older_agents(state, plan)
     plan.findings += loopback.review_limited_ports(desired, state, plan)
+    plan.findings += loopback.check_unrouted_ports(desired, plan)
+    plan.findings += [] if desired.stack_file else twins.check_database_replicas(desired, plan)
     for short, change in plan.services.items():
         plan.findings += backup_plans.check_backup_labels(state.find_spec(short), change.spec, state.level)
     for short in (it for it in desired.services if loses_schedule(it, desired, state)):

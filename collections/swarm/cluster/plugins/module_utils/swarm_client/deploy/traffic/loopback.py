@@ -10,16 +10,16 @@ from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, replace
 
 from ...api.answers import Json
-from ...api.parts import image_of, labels_of
+from ...api.parts import image_of, labels_of, spec_of
 from ...api.schema import PortConfig, ServiceSpec
 from ...resources.publications import BOUND_PORTS, list_port_addresses
 from ...rules import programs
 from ...rules.findings import Finding, Kind, Severity
 from ...rules.ipv6_ports import format_port
-from ..changes import INVALID, Plan
+from ..changes import INVALID, DeclareService, Plan
 from ..desired import Desired
 from ..state import State, list_mounts
-from .guards import ANY_PORT, OPEN, list_guarded_ports
+from .guards import ANY_PORT, OPEN, list_guarded_ports, list_routes
 from .public_ports import PublicPort, list_public_ports
 
 LOOPBACK = Kind(
@@ -164,8 +164,30 @@ def check_reopened_ports(plan: Plan) -> Iterator[Finding]:
     """Yield a finding for each risky port that a rollback makes public."""
     for short, change in plan.services.items():
         already_public = list_public_ports(change.current["Spec"] if change.current else {})
-        for port, risk in find_open_ports(change.spec).items():
+        unrouted = dict.fromkeys(_list_unrouted_ports(change), "serves the site without its guard")
+        for port, risk in (unrouted | find_open_ports(change.spec)).items():
             if port not in already_public:
                 name = f"{port.published or port.target}/{port.protocol}"
                 fact = f"after the rollback, port {name} of {short} is open to everyone {port.where}, and {risk}"
                 yield Finding(OPEN, f"{change.name}:{port.target}", fact)
+
+
+def check_unrouted_ports(desired: Desired, plan: Plan) -> Iterator[Finding]:
+    """Yield a finding for each port that becomes public without an address, because a guarded route goes away."""
+    for short, change in plan.services.items():
+        opened = desired.steps[short].get("opened_ports", ())
+        for port in [] if desired.preview else _list_unrouted_ports(change):
+            if format_port(port.published or None, port.target, port.protocol) not in opened:
+                name = f"{port.published or port.target}/{port.protocol}"
+                fact = f"{short} loses its guarded route, so port {name} serves the site to everyone {port.where}"
+                yield Finding(OPEN, f"{change.name}:{port.target}", fact, ignores_flag=True)
+
+
+def _list_unrouted_ports(change: DeclareService) -> list[PublicPort]:
+    """Return the newly public ports to which a guarded route has led. If a route stays, guards.py compares them."""
+    present = spec_of(change.current)
+    guarded = list_guarded_ports(labels_of(present))
+    if not guarded or any(route.hosts for route in list_routes(labels_of(change.spec))):
+        return []
+    opened = list_public_ports(change.spec) - list_public_ports(present)
+    return sorted(port for port in opened if port.protocol == "tcp" and guarded & {ANY_PORT, port.target})

@@ -303,3 +303,11 @@ async def test_a_failed_return_names_the_services_with_the_new_version(shop, fau
     told = await shop("deploy", code=1)
     assert "to the old version" not in told
     assert ("failed release's version" in told) == is_undone
+
+
+async def test_a_reverted_file_starts_no_old_image_after_a_failed_release(shop, faults):
+    await release(shop, 1, other={"image": "wiki:1", "volumes": ["a:/data"]})
+    faults["web", "web:2"] = FAILED
+    await release(shop, 2, code=1, other={"image": "wiki:2", "volumes": ["a:/data"]})
+    assert "--allow database:other" in await release(shop, 1, code=1, other={"image": "wiki:1", "volumes": ["a:/data"]})
+    await release(shop, 1, other={"image": "wiki:3", "volumes": ["a:/data"]})

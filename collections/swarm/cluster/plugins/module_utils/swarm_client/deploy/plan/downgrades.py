@@ -45,10 +45,11 @@ def check_rollback(state: State, plan: Plan, built: Mapping[str, str], number: i
 def check_deployment(desired: Desired, state: State, plan: Plan) -> Iterator[Finding]:
     """Yield the well-known databases that get an image which is known to be older, as after `git revert`.
 
-    Other services count if they return after `down`, because the user has not chosen their digest."""
+    Other services count if they return after `down`, or have kept the image of a failed release."""
     for short, change in plan.services.items():
         is_reversible = conversions.is_declared_reversible(desired.whole or desired, short, change.spec)
-        is_concerned = change.current is None or stores.declares_database(desired, short)
+        is_unsettled = change.current is None or bool(list_unrecorded_images(state, [change.name]))
+        is_concerned = is_unsettled or stores.declares_database(desired, short)
         if desired.steps[short]["build"] or is_reversible or not is_concerned:
             continue
         for found in _list_reopenings(state, [change.spec], {}):

@@ -316,3 +316,30 @@ def test_a_program_that_may_load_and_serve_its_env_file_is_asked_about(project, 
 def test_an_env_file_with_only_public_values_holds_no_secret(project):
     project.write(".env", "VITE_API_URL=https://a.test\n")
     assert not holds_secrets(str(project.path / ".env"))
+
+
+@pytest.mark.parametrize(
+    ("name", "text", "is_asked"),
+    [
+        ("id_ed25519", OPENSSH_KEY, True),
+        ("certs/privkey.pem", KEY, True),
+        (".npmrc", "_authToken=a", True),
+        ("compose.yaml", "services:\n  db:\n    environment:\n      - POSTGRES_PASSWORD=hunter2\n", True),
+        ("compose.yaml", "services:\n  db:\n    environment:\n      POSTGRES_PASSWORD: ${PASSWORD:?}\n", False),
+        ("cert.pem", "-----BEGIN CERTIFICATE-----", False),
+    ],
+)
+def test_a_built_site_serves_no_key_and_no_password(project, name, text, is_asked):
+    fill(project, "index.html")
+    project.write(name, text)
+    assert ask_for_build(project, "FROM nginx\nCOPY . /usr/share/nginx/html") == [name] * is_asked
+    assert ask_for_build(project, "FROM nginx\nCOPY index.html /usr/share/nginx/html/") == []
+
+
+def test_a_link_into_a_private_folder_stays_private(project):
+    fill(project, "hidden/file shown/other")
+    (project.path / "hidden").chmod(0o700)
+    (project.path / "shown/link").symlink_to("../hidden/file")
+    result = Result(project, {"web": {"image": "alpine", "volumes": ["./shown:/m:ro"]}})
+    configs = result.found.desired["services"]["web"]["configs"]
+    assert [it["target"] for it in configs if "private" in it] == ["/m/link"]

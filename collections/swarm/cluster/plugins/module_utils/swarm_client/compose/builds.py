@@ -7,7 +7,7 @@ import hashlib
 import json
 import os
 import re
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field, replace
 
 from ..deploy.desired import SecretFile
@@ -23,7 +23,7 @@ from .objects import Objects
 from .placeholders import describe_placeholders
 from .project import Project, add_default_context
 from .request import read_local_file
-from .secret_files import holds_secrets, is_env_file, is_of_library, list_declared_files
+from .secret_files import holds_secrets, is_env_file, is_of_library, is_unfit_for_site, list_declared_files
 from .served_files import DOCUMENT_ROOTS, PAGES
 from .shapes import is_url
 from .yaml_text import decode_text
@@ -101,34 +101,41 @@ def translate_build(service: Node, objects: Objects, digests: dict[str, str]) ->
 def _find_copied_secrets(
     build: Node, context: Context, dockerfile: str, arguments: list[str], project: Project
 ) -> Iterator[SecretFile]:
-    """Yield the secret files that the image gets. A repository counts only where a web server hands it out."""
+    """Yield the secret files that the image gets. Some count only where a web server hands them out."""
     parts = {name.lower(): node.value for name, node in build["additional_contexts"].items()} | {"": context.folder}
-    by_folder = {part.folder: _list_secret_files(part, project) for part in context.parts}
-    contexts = {name: by_folder.get(folder, {}) for name, folder in parts.items()}
-    copied = trace_files(dockerfile, arguments, contexts) if any(contexts.values()) else {}
-    for target, path in copied.items():
-        file = os.path.relpath(path, project.request.folder)
-        if os.path.basename(path) != ".git":
-            fact = f"the build copies {file} with its secrets into the image, which other hosts store"
-            remedy = "List it in .dockerignore, and pass its values with env_file, secrets or a mount."
-            yield SecretFile(subject=file, fact=fact, remedy=remedy, is_withheld=False)
-        elif _is_served(target, path):
-            fact = f"the build copies the repository {file} into a web server's folder"
+
+    def trace(list_files: Callable[[Context], dict[str, str]]) -> Iterator[tuple[str, str]]:
+        by_folder = {part.folder: list_files(part) for part in context.parts}
+        contexts = {name: by_folder.get(folder, {}) for name, folder in parts.items()}
+        copied = trace_files(dockerfile, arguments, contexts) if any(contexts.values()) else {}
+        return ((target, os.path.relpath(path, project.request.folder)) for target, path in copied.items())
+
+    secrets = {file for _target, file in trace(lambda part: _list_secret_files(part, project))}
+    for file in sorted(secrets):
+        fact = f"the build copies {file} with its secrets into the image, which other hosts store"
+        remedy = "List it in .dockerignore, and pass its values with env_file, secrets or a mount."
+        yield SecretFile(subject=file, fact=fact, remedy=remedy, is_withheld=False)
+    may_be_site = any(root in dockerfile for root in DOCUMENT_ROOTS)
+    for target, file in trace(_list_unfit_files) if may_be_site else ():
+        if file not in secrets and any(is_inside(target, root) for root in DOCUMENT_ROOTS):
+            fact = f"the build copies {file} into a web server's folder"
             yield SecretFile(subject=file, fact=fact, remedy="List it in .dockerignore.", is_withheld=False)
 
 
-def _is_served(target: str, repository: str) -> bool:
-    has_page = any(os.path.isfile(os.path.join(os.path.dirname(repository), name)) for name in PAGES)
-    return has_page and any(is_inside(target, root) for root in DOCUMENT_ROOTS)
+def _list_unfit_files(context: Context) -> dict[str, str]:
+    """Return the files beside or below an index page that no visitor should get, by their absolute paths."""
+    sites = tuple(name.removesuffix(page) for name in context.paths if (page := name.rpartition("/")[2]) in PAGES)
+    paths = {name: os.path.join(context.folder, name) for name in context.paths if name.startswith(sites)}
+    return {f"/{name}": path for name, path in paths.items() if is_unfit_for_site(path, name)}
 
 
 def _list_secret_files(context: Context, project: Project) -> dict[str, str]:
-    """Return the secret files and the repositories of a context, by their absolute paths in it."""
+    """Return the secret files of a context, by their absolute paths in it."""
     declared, found, start = list_declared_files(project), {}, os.path.join(context.folder, "")
     for name in context.paths:
         path = start + name
         is_env = is_env_file(path, project) and not is_of_library(name) and not os.path.islink(path)
-        if path in declared or name.rpartition("/")[2] == ".git" or (is_env and holds_secrets(path)):
+        if path in declared or (is_env and holds_secrets(path)):
             found[f"/{name}"] = path
     return found
 

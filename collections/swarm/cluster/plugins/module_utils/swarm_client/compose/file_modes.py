@@ -36,6 +36,7 @@ def _read_privacy(path: str, project: Project, mounted: str) -> dict[str, Any]:
     its compose files."""
     try:
         around = [_read_owner(it) for it in Path(path).parents if mounted and it.is_relative_to(mounted)]
+        around += map(_read_owner, _list_folders_of_target(path, project))
         file_uid, file_gid, mode = narrow_by_folders(_read_owner(Path(path)), around)
         folder = os.stat(project.request.folder)
     except OSError:  # its reader reports the error
@@ -52,6 +53,14 @@ def _read_privacy(path: str, project: Project, mounted: str) -> dict[str, Any]:
     uid, gid = (str(file_uid), str(file_gid)) if is_given_away else (READER, READER)
     is_deliberate = is_given_away or bool(usual & ~mode & 0o644)
     return {"uid": uid, "gid": gid, "mode": f"{mode:04o}", "is_deliberate": is_deliberate}
+
+
+def _list_folders_of_target(path: str, project: Project) -> list[Path]:
+    """Return the project's subfolders around the target of a link, whose content the service gets."""
+    if not os.path.islink(path):
+        return []
+    top = Path(project.request.folder).resolve()
+    return [folder for folder in Path(path).resolve().parents if top in folder.parents]
 
 
 def _read_owner(path: Path) -> tuple[int, int, int]:

@@ -116,6 +116,20 @@ def is_for_server_only(path: str) -> bool:
     return bool(_DUMP_NAME.fullmatch(name)) and not is_tracked(path)
 
 
+def is_unfit_for_site(path: str, relative: str) -> bool:
+    """Return whether a file of a build must not reach a document root. A compose file must hold a secret for that."""
+    if os.path.basename(path) == ".git":
+        return True
+    if is_of_library(relative) or not os.path.isfile(path):
+        return False
+    if not is_leftover(path, relative):
+        return is_private_key(path)
+    if not _YAML_NAME.fullmatch(relative):
+        return True
+    entries = _ASSIGNMENT.findall(re.sub(r"(?m)^\s*- ", "", decode_text(_read_start(path))))
+    return any(_looks_secret(name, value) for name, value in entries if value and "$" not in value)
+
+
 def has_framework(folder: str) -> bool:
     """Return whether a folder is the top of an application such as Django's or Laravel's."""
     return any(os.path.isfile(os.path.join(folder, name)) for name in _FRAMEWORKS)

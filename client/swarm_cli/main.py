@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import errno
 import gc
 import importlib
 import os
@@ -133,7 +134,11 @@ def _run(options: argparse.Namespace, output: Output) -> int:
         if advice := getattr(options, "interrupted", ""):
             output.error(f"interrupted. {advice}")
         return 128 + int(next(iter(interruption.args), signal.SIGINT))
-    except BrokenPipeError:
+    except OSError as error:
+        if error.errno not in (errno.EPIPE, errno.ENOSPC):
+            raise
+        if error.errno == errno.ENOSPC:
+            output.error(f"cannot write: {error.strerror}")
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())  # Python flushes it once more at the end
         return FAILED
     return code

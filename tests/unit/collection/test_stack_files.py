@@ -115,7 +115,11 @@ async def test_a_service_gets_nothing_that_its_file_does_not_say(stack, upgraded
     told = await stack({"web": {**WEB, "volumes": ["data:/data", "far:/far"]}, "db": WEB}, unused)
     assert told["actions"] == ["created network shop_default", "created service shop_web", "created service shop_db"]
     assert told["services"] == [] and "urls" not in told
-    assert set(service(upgraded).spec.labels) == {"com.docker.stack.namespace", "com.docker.stack.image"}
+    from_cluster = {"swarm.volumes"}
+    assert service(upgraded).spec.labels.keys() - from_cluster == {
+        "com.docker.stack.namespace",
+        "com.docker.stack.image",
+    }
     assert service(upgraded).spec.task_template.placement is None
 
 

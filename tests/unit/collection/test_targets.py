@@ -149,7 +149,7 @@ async def test_a_file_outside_of_the_project_has_one_name_in_all_clones(shop, tm
         (clone / "site.conf").write_text("x")
         (clone / "deploy/compose.yaml").write_text("services: {web: {image: web, volumes: ['../site.conf:/c:ro']}}")
         monkeypatch.chdir(clone / "deploy")
-        plan = await shop("deploy")
+        plan = await shop("deploy -p site")
     assert "no changes" in plan
 
 

@@ -39,16 +39,16 @@ _RANGES = {
 }
 
 
-class Protection(NamedTuple):
+class PreviewProtection(NamedTuple):
     is_isolated: bool
     has_login: bool
 
 
-def choose_protection(view: Reader, settings: PreviewSettings) -> Protection:
+def choose_protection(view: Reader, settings: PreviewSettings) -> PreviewProtection:
     """Return what a new preview gets. Below level 9, it could not record what its seed means."""
     by_seed = bool(settings.seed) and levels.current(view) >= V0_11
     is_isolated = by_seed if settings.isolated is None else settings.isolated
-    return Protection(is_isolated, by_seed if settings.login is None else settings.login)
+    return PreviewProtection(is_isolated, by_seed if settings.login is None else settings.login)
 
 
 def require_setup(view: Reader, project: str) -> PreviewSetup:

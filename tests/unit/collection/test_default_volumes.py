@@ -60,13 +60,15 @@ async def test_a_rename_needs_consent_for_an_empty_volume(shop, line):
     assert not (await report(shop, line))["Changed"]
 
 
-async def test_the_advice_gives_the_renamed_service_its_data(shop):
-    await deploy_with_data(shop, {"db": ANONYMOUS}, "shop_db.1.data")
-    write(shop, {"store": ANONYMOUS})
-    assert "`name: shop_db.1.data`" in await shop("deploy --prune", code=1)
-    write(shop, {"store": {**ANONYMOUS, "volumes": ["data:/data"]}}, {"data": {"name": "shop_db.1.data"}})
+@pytest.mark.parametrize(("replicas", "name"), [(1, "shop_db.1.data"), (2, "shop_db.{{.Task.Slot}}.data")])
+async def test_the_advice_gives_the_renamed_service_its_data(shop, replicas, name):
+    service = {**ANONYMOUS, "scale": replicas}
+    await deploy_with_data(shop, {"db": service}, *(f"shop_db.{slot + 1}.data" for slot in range(replicas)))
+    write(shop, {"store": service})
+    assert f"`name: {name}`" in await shop("deploy --prune", code=1)
+    write(shop, {"store": {**service, "volumes": ["data:/data"]}}, {"data": {"name": name}})
     await shop("deploy --prune")
-    assert [it.source for it in shop.spec("store").task_template.container.mounts] == ["shop_db.1.data"]
+    assert [it.source for it in shop.spec("store").task_template.container.mounts] == [name]
 
 
 @pytest.mark.parametrize("step", ["down", "deploy --prune"])

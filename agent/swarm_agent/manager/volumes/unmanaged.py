@@ -19,9 +19,11 @@ from swarm_agent.model.volume.volume_labels import (
     LABEL,
     LOCAL,
     MANAGED,
+    SHARED,
     count_at_once,
     find_host_rule,
     is_managed,
+    list_common_mounts,
     local_mounts,
     mounts_of,
 )
@@ -33,6 +35,7 @@ from .adoption import SHOWN
 from .records import by_name, found_anywhere, found_on, hostname, names_of
 
 _ADVICE = f"to keep the task with its data, label the service {LABEL}={MANAGED}"
+_ADVICE_FOR_WRITERS = f"to give its replicas one volume on one host, label the service {LABEL}={SHARED}"
 
 
 def _is_unprotected(service: Service) -> bool:
@@ -135,7 +138,8 @@ def on_declaration(view: Reader, service: Service) -> list[str]:
     known.update(volume.name for volume in volumes)
     new = [mount.source for mount in mounts if not mount.read_only and mount.source not in known]
     if new and _is_unprotected(service) and not find_host_rule(spec) and not volumes and count_at_once(spec):
-        texts.append(f"volume {new[0]} is not managed: on another node, the task starts without its data; {_ADVICE}")
+        advice = _ADVICE_FOR_WRITERS if list_common_mounts(spec) else _ADVICE
+        texts.append(f"volume {new[0]} is not managed: on another node, the task starts without its data; {advice}")
     if not volumes and _is_unprotected(service):
         texts += _warn_of_lost_host_rule(service)
     if is_managed(spec.labels) and not mounts:

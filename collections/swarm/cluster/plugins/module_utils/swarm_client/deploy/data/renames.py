@@ -86,5 +86,7 @@ def _describe_rename(giver: _Folder, taker: _Folder, desired: Desired, state: St
     short, old = state.to_short_name(taker.service), state.to_short_name(giver.service)
     content = "has other data" if taker.volume in state.managed_names else "is new"
     text = f"{taker.path} would get volume {taker.volume}, which {content}; the data of {old} is in {giver.volume}"
-    remedy = f"If {short} is the renamed {old}, declare a volume with `name: {giver.volume}`, and mount it there."
+    has_slots = (desired.services[short].get("replicas") or 1) > 1 and parse_kept_volume(state.stack, giver.volume)
+    name = name_kept_volume(giver.service, giver.path) if has_slots else giver.volume
+    remedy = f"If {short} is the renamed {old}, declare a volume with `name: {name}`, and mount it there."
     return Finding(NEW_VOLUME, taker.volume, desired.prefix_place(short, "Mounts", text), remedy)

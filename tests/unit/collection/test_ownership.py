@@ -275,3 +275,17 @@ async def test_a_stack_without_a_source_warns_about_an_unknown_commit(shop, tmp_
     assert "another project" not in await shop("deploy --dry-run")
     monkeypatch.chdir(repository(tmp_path / "b") / "deploy")
     assert re.search(rf"commit {commit}.*another project", await shop("deploy --dry-run"))
+
+
+@pytest.mark.parametrize(("is_down", "line", "code"), [(True, "", 1), (True, "-p store", 0), (False, "", 0)])
+async def test_a_renamed_folder_does_not_start_empty_unasked(shop, monkeypatch, is_down, line, code):  # noqa: F811
+    shop.write(1, volumes=["a:/data"])
+    sh(shop.folder, f"git init -q; {COMMIT} first")
+    await shop("deploy")
+    volume = Volume(id="a", name="shop_a", labels={"com.docker.stack.namespace": "shop"})
+    await shop.door.store.update(lambda tx: tx.find(Volume, volume="shop_a") or tx.create(volume))
+    if is_down:
+        await shop("down --yes")
+    renamed = shop.folder.rename(shop.folder.with_name("store"))
+    monkeypatch.chdir(renamed)
+    assert ("add `name: shop`" in await shop(f"deploy --dry-run {line}", code=code)) == bool(code)

@@ -13,7 +13,7 @@ from ..api.objects import Blob, inspect_node, list_blobs, list_networks, list_no
 from ..api.parts import image_of, labels_of, placement_of, volume_options_of
 from ..api.reading import Access
 from ..api.schema import Cluster, NetworkResource, Node, ServiceSpec, TaskSpec
-from ..resources import history, networks, patch, tags, volumes
+from ..resources import history, networks, patch, repositories, tags, volumes
 from ..resources.image_copies import list_image_hosts
 from ..resources.patch import read
 from ..resources.publications import list_publications
@@ -77,10 +77,29 @@ def read_state(access: Access, services: Services, built: BuiltImages, desired: 
         built=dict(built.found),
         history=history.read_history(access.client, desired.name, state.level if manager else 0),
     )
+    state = replace(state, former_stacks=_find_former_stacks(access.client, desired, state, options))
     with ThreadPoolExecutor(1) as pool:  # both wait for the hosts
         survey = pool.submit(_survey_hosts, access, desired, state)
         state = _add_images_and_data(access, services, desired, state, options)
         return replace(state, survey=survey.result())
+
+
+def _find_former_stacks(client: Client, desired: Desired, state: State, options: Options) -> tuple[str, ...]:
+    """Return the stacks without services that this project may have had before its folder or name changed."""
+    origin = options.origin
+    if (
+        state.history
+        or state.services
+        or desired.preview
+        or origin.is_named
+        or not repositories.is_known(origin.source)
+    ):
+        return ()
+    running = {labels_of(service).get(NAMESPACE) for service in state.all_services}
+    owners = {stack for volume in state.volumes if (stack := volume.get("Stack")) and stack not in running}
+    histories = {stack: history.read_history(client, stack, state.level) for stack in sorted(owners - {state.stack})}
+    linked = {stack: it for stack, it in histories.items() if repositories.is_known(repositories.read_last_source(it))}
+    return tuple(stack for stack, entries in linked.items() if repositories.is_same(origin, entries))
 
 
 def _add_images_and_data(access: Access, services: Services, desired: Desired, state: State, options: Options) -> State:

@@ -128,6 +128,7 @@ class State:
     written: dict[str, list[str]] = field(default_factory=dict)  # by task: some files that only its content has
     history: list[Entry] = field(default_factory=list)
     departed: dict[str, KeptService] = field(default_factory=dict)  # services of the last kept deployment that are gone
+    former_stacks: tuple[str, ...] = ()  # of a new stack: those of its repository that are down and have volumes
     contested_names: frozenset[tuple[str, str]] = frozenset()  # of secrets and configs, each with its kind
     moved_files: dict[str, dict[str, FileOwner]] = field(default_factory=dict)  # by service and target; private ones
     survey: tuple[HostSurvey, ...] = ()  # what the cluster did not create; empty with a manager before 0.9

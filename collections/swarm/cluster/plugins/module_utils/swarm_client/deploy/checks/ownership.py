@@ -16,7 +16,7 @@ from ...rules.findings import Finding, Kind, Severity
 from ..changes import INVALID
 from ..data.project_folders import read_mount_labels
 from ..desired import Desired
-from ..state import SLOT, State, list_mounts
+from ..state import SLOT, State, expand_slots, list_mounts
 
 PROJECT = Kind(
     "project", Severity.CONSENT, "the stack", "The stack is from another repository or folder.", flag="take_over"
@@ -62,6 +62,16 @@ def _is_namesake(desired: Desired, state: State, origin: Origin) -> bool:
     is_same_folder = checkout != PIPELINE and checkout == last.inputs.checkouts[-1]
     deployed = {state.to_short_name(name) for name in (*state.services, *state.departed)}
     return not is_same_folder and not desired.named and bool(deployed) and deployed.isdisjoint(desired.services)
+
+
+def check_former_stacks(desired: Desired, state: State) -> Iterator[Finding]:
+    """Yield a finding if a new stack would start empty, because the project's data has the name of another stack."""
+    mounts = [mount for given in desired.services.values() for mount in given["mounts"] if is_declared(mount)]
+    empty = expand_slots((mount["source"] for mount in mounts), 1) - state.managed_names
+    for stack in state.former_stacks:
+        if found := sorted({stack + name.removeprefix(desired.name) for name in empty} & state.managed_names):
+            fact = f"stack {desired.name} would start empty, but this project has data in {found[0]} of stack {stack}"
+            yield Finding(PROJECT, desired.name, fact, f"To use that data, add `name: {stack}` to the compose file.")
 
 
 def check_objects(desired: Desired, state: State, uses_key: bool = False) -> Iterator[Finding]:

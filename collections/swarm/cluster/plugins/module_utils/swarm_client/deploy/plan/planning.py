@@ -65,6 +65,7 @@ def _plan_project(desired: Desired, state: State, options: Options) -> Plan:
     missing = {digest: build for digest, build in desired.builds.items() if digest not in state.built}
     plan.changes += [BuildImage(digest, it["tags"], it["folder"], "taken" in it) for digest, it in missing.items()]
     plan.findings += ownership.check_project(desired, state, options.origin)
+    plan.findings += ownership.check_former_stacks(desired, state)
     plan.findings += ownership.check_objects(desired, state, options.uses_key)
     if desired.named and not history.is_whole(state.history):
         fact = f"deployment {state.history[-1].number} has not finished, so other services may stay half deployed"

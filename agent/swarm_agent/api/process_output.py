@@ -45,10 +45,19 @@ def find_attached(method: str, path: str) -> str:
     return found[1] or found[2] if found else ""
 
 
-def _is_readable(source: socket.socket | int) -> bool:
+def _is_readable(source: socket.socket) -> bool:
     poller = select.poll()
     poller.register(source, select.POLLIN)
     return bool(poller.poll(0))
+
+
+def _is_alive(stat_file: int) -> bool:
+    """Return whether the process of an open /proc/PID/stat runs. The open file stays with it if its pid is reused."""
+    try:
+        state = os.pread(stat_file, 512, 0).rpartition(b")")[2].split()[0]
+    except ProcessLookupError:
+        return False
+    return state not in (b"Z", b"X")
 
 
 class ProcessOutput:
@@ -60,7 +69,7 @@ class ProcessOutput:
         self._received = self._delivered = 0  # bytes
         self._has_news, self._has_room, self._is_large = asyncio.Event(), asyncio.Event(), asyncio.Event()
         self._is_looked_up = False
-        self._pidfd: int | None = None
+        self._stat_file: int | None = None  # not every build of Python has os.pidfd_open
         self._deadline = time.monotonic() + ENGINE_PATIENCE  # the engine drops nothing before this time
         self._late = 0  # bytes received after the deadline
 
@@ -84,8 +93,8 @@ class ProcessOutput:
                 yield END_MARK if is_complete else TAKEN_LATE
         finally:
             await end(taking, *helpers)
-            if self._pidfd is not None:
-                os.close(self._pidfd)
+            if self._stat_file is not None:
+                os.close(self._stat_file)
 
     async def _take(self) -> bool:
         """Receive the answer. Return False if the engine's buffer may have been full when its patience ended."""
@@ -110,15 +119,15 @@ class ProcessOutput:
         return WINDOW if self._is_running() else WINDOW + 2 * RESERVE
 
     def _is_running(self) -> bool:
-        return self._pidfd is not None and not _is_readable(self._pidfd)
+        return self._stat_file is not None and _is_alive(self._stat_file)
 
     async def _look_up(self) -> None:
         """Find the process, once its output is large enough to matter."""
         await self._is_large.wait()
-        with contextlib.suppress(EngineRefusal, ProcessLookupError):  # it has ended
+        with contextlib.suppress(EngineRefusal, FileNotFoundError, ProcessLookupError):  # it has ended
             while (pid := await self._ask_for_pid()) == 0:  # noqa: ASYNC110 - no event tells
                 await asyncio.sleep(TICK)
-            self._pidfd = os.pidfd_open(pid) if pid else None
+            self._stat_file = os.open(f"/proc/{pid}/stat", os.O_RDONLY) if pid else None
         self._is_looked_up = True
 
     async def _ask_for_pid(self) -> int | None:

@@ -6,7 +6,6 @@ An imported volume has no stack until a task uses it. It may also wait for anoth
 from __future__ import annotations
 
 from collections.abc import Iterator
-from difflib import SequenceMatcher
 
 from ...rules.findings import Finding
 from ..changes import NEW_VOLUME, Plan
@@ -45,4 +44,6 @@ def _list_unused_imports(desired: Desired, state: State, plan: Plan) -> Iterator
 
 
 def _compare_names(one: str, other: str) -> float:
-    return SequenceMatcher(None, one.replace("-", "_"), other.replace("-", "_")).ratio()
+    import difflib  # slow to load, and few clusters have an unused import
+
+    return difflib.SequenceMatcher(None, one.replace("-", "_"), other.replace("-", "_")).ratio()

@@ -48,7 +48,7 @@ def check_deployment(desired: Desired, state: State, plan: Plan) -> Iterator[Fin
     Other services count if they return after `down`, or have kept the image of a failed release."""
     for short, change in plan.services.items():
         is_reversible = conversions.is_declared_reversible(desired.whole or desired, short, change.spec)
-        is_unsettled = change.current is None or bool(list_unrecorded_images(state, [change.name]))
+        is_unsettled = change.name not in state.services or bool(list_unrecorded_images(state, [change.name]))
         is_concerned = is_unsettled or stores.declares_database(desired, short)
         if desired.steps[short]["build"] or is_reversible or not is_concerned:
             continue

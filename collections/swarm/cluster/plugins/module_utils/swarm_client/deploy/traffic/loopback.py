@@ -48,7 +48,8 @@ class _Server:
         """Return why a port should not be public, or ""."""
         if protocol == "tcp" and self.guarded_ports & {ANY_PORT, target}:
             return "bypasses the guard of its route"
-        program = programs.BY_PORT.get(target) or self.program
+        by_port = programs.BY_PORT.get(target) if protocol == "tcp" else None
+        program = by_port or self.program
         return f"leads to {program.title}" if program and not program.has_outside_clients else ""
 
 

@@ -170,7 +170,7 @@ class Host:
         self.machine = DriverMachine(world)
         self.off = False
         try:
-            member = type("Member", (RaftNode,), {"WORKER": functools.partial(SimWorker, self)})
+            member = type("Member", (RaftNode,), {"WORKER": staticmethod(functools.partial(SimWorker, self))})
             self.node = await member.start(
                 self.files,
                 self.id,

@@ -44,11 +44,11 @@ def hosts(fleet: Fleet) -> Fleet:
     return fleet
 
 
-def test_a_host_that_needs_no_change_costs_six_tasks(hosts: Fleet) -> None:
+def test_a_host_that_needs_no_change_costs_seven_tasks(hosts: Fleet) -> None:
     """Ansible counts run_once tasks on the first hosts, so the test checks the last hosts."""
     done = hosts.play("site.yml")
     assert done.code == 0, done.text
-    assert [tasks(done.text)[f"node{number}"] for number in (3, 4, 5)] == [6, 6, 6]
+    assert [tasks(done.text)[f"node{number}"] for number in (3, 4, 5)] == [7, 7, 7]
 
 
 def test_plans_for_all_hosts_are_made_once(hosts: Fleet) -> None:

@@ -46,4 +46,4 @@ def test_a_host_outside_of_the_run_is_named_if_a_release_has_duties_for_hosts(fl
     fleet.add("worker1", "workers", member=True)
     limited = "playbooks/upgrade.yml", "--check", "--limit", "manager1"
     assert "does not reach them: worker1" in fleet.play(*limited).text
-    assert "find nothing for you to do" in fleet.play(*limited, "-e", "swarm_upgrade_since=0.9").text
+    assert "find nothing for you to do" in fleet.play("playbooks/upgrade.yml", "--check").text

@@ -75,7 +75,7 @@ def test_a_database_without_a_volumes_key_keeps_every_commit(lab, manager, up, f
     postgres.context(folder / "db", f"VOLUME {PGDATA}\n")
     manager.docker("secret create password -", stdin="for the backups\n")
     settings = {"FSYNC": "on", "POSTGRES_PASSWORD": "unused", "POSTGRES_HOST_AUTH_METHOD": "trust"}
-    ports = [{"mode": "host", "target": PORT, "published": PORT}]
+    ports = [{"mode": "host", "host_ip": "0.0.0.0", "target": PORT, "published": PORT}]
     db = {"build": "db", "environment": settings, "ports": ports, "deploy": QUICKLY}
 
     # The task runs on an anonymous volume, as one that an earlier release deployed.

@@ -30,7 +30,7 @@ services:
     image: python:3.11-slim
     restart: always
     init: true
-    stop_grace_period: 30s
+    logging: {driver: json-file}
     command: [python, /app.py]
     ports: ["8000:8000"]
     volumes: [./app.py:/app.py:ro]
@@ -85,8 +85,8 @@ def test_a_dry_run_names_the_duties_of_this_cluster_and_changes_nothing(lab, sit
     checked = Checkout().play(site.notes.inventory, "playbooks/upgrade.yml", "--check")
     assert take_stock() == before
     for text in (told, " ".join(checked.stdout.split())):
-        assert "(0.10), queue_app: A stop" in text and "notes_db" in text
-        assert "(0.9)" not in text and "Docker Hub" not in text and "not checked" not in text
+        assert "(0.11), queue_app: The logs" in text
+        assert "(0.10)" not in text and "Docker Hub" not in text and "not checked" not in text
     assert told.count("Would do: Run the agent") == 3
 
 

@@ -70,6 +70,14 @@ def inventory(lab):
     return {"all": {"vars": shared, "children": {"managers": {"hosts": hosts}}}}
 
 
+def add_backups(path):
+    document = yaml.safe_load(path.read_text())
+    labels = {"swarm.backup.repository": "cluster", "swarm.backup.password": "backup_password"}
+    document["services"]["db"]["deploy"] = {"labels": {**labels, "swarm.backup.schedule": "0 3 * * *"}}
+    document["secrets"]["backup_password"] = {"environment": "BACKUP_PASSWORD"}
+    path.write_text(yaml.safe_dump(document, sort_keys=False))
+
+
 def installed(lab, commit, tmp_path_factory):
     """Return the release's own example, not yet deployed, and its encrypted cluster."""
     release = Checkout.of(commit, tmp_path_factory.mktemp("release"))
@@ -77,6 +85,7 @@ def installed(lab, commit, tmp_path_factory):
     (home / "hosts.yml").write_text(yaml.safe_dump(inventory(lab)))
     folder = shutil.copytree(release.folder / "examples" / "notes", home / "notes")
     project = deploying.RemoteProject(first, folder, deploying.laptop(lab, home, first))
+    add_backups(folder / "compose.yaml")
     project.write(".env", "DB_PASSWORD=one\nBACKUP_PASSWORD=two\n")
     release.play(home / "hosts.yml", "site.yml")
     lab.images("alpine")

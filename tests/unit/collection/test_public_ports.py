@@ -4,9 +4,13 @@ import pytest
 
 from swarm_agent.model.objects import Service
 from swarm_agent.model.service.extensions import port_addresses
+from swarm_client.compose.nodes import Findings
+from swarm_client.compose.project import Request, load_project
+from swarm_client.compose.translation import translate_project
+from swarm_client.deploy.desired import Desired
 from swarm_client.deploy.rollback import plan_rollback
 from swarm_client.deploy.state import State
-from swarm_client.deploy.traffic.loopback import check_reopened_ports
+from swarm_client.deploy.traffic.loopback import check_reopened_ports, list_risky_ports
 from tests.unit.collection.test_deploy import command, project, stack
 
 __all__ = ["command", "project", "stack"]
@@ -203,3 +207,11 @@ async def test_a_port_opens_only_on_order_when_its_guarded_route_goes(upgraded, 
     assert list_public_targets(upgraded) == ([] if asks else [80])
     await stack(mode, allow=["open:shop_db:80"])
     assert list_public_targets(upgraded) == [80]
+
+
+def test_an_application_that_is_built_on_a_databases_image_stays_public(tmp_path):
+    (tmp_path / "Dockerfile").write_text("FROM postgres:17\nCMD serve")
+    services = {"web": {"build": ".", "ports": ["8000:8000", "5432:5432"]}}
+    project = load_project(Request([{"services": services}], str(tmp_path), "shop"), Findings())
+    desired = Desired("shop", **translate_project(project).desired)
+    assert [port.target for port in list_risky_ports(desired, "web")] == [5432]

@@ -39,9 +39,11 @@ class _Server:
     guarded_ports: set[int]
 
     @classmethod
-    def recognise(cls, labels: Mapping[str, str], images: list[str], targets: list[str]) -> _Server:
-        """A tool such as mongo-express has a database's word in its name, so only an image's whole name counts."""
-        servers = [it for it in images if programs.name_program(it).removesuffix("-server") in programs.BY_WORD]
+    def recognise(cls, labels: Mapping[str, str], image: str, targets: list[str]) -> _Server:
+        """A tool such as mongo-express has a database's word in its name, so only an image's whole name counts.
+
+        A build's base does not count, because an application may take only the database's client from it."""
+        servers = [image] if programs.name_program(image).removesuffix("-server") in programs.BY_WORD else []
         return cls(programs.recognise_program(labels, servers, targets), list_guarded_ports(labels))
 
     def explain_risk(self, protocol: str, target: int) -> str:
@@ -82,7 +84,7 @@ def list_risky_ports(desired: Desired, short: str) -> Iterator[RiskyPort]:
     """Yield the ports of a service that must not be public."""
     given, step = desired.services[short], desired.steps[short]
     targets = [mount["target"] for mount in given["mounts"] if not mount.get("readonly")]
-    server = _Server.recognise(given["labels"], [step.get("base_image", ""), given["image"]], targets)
+    server = _Server.recognise(given["labels"], given["image"], targets)
     for port in given["publish"]:
         published, target, protocol = port["published_port"], port["target_port"], port["protocol"]
         declared = PortConfig(PublishedPort=published, TargetPort=target, Protocol=protocol)
@@ -156,7 +158,7 @@ def _refuse_host_mode(desired: Desired, port: RiskyPort) -> Finding:
 def find_open_ports(spec: ServiceSpec) -> dict[PublicPort, str]:
     """Return the risk of each public port of a deployed service that has one."""
     targets = [mount["Target"] for mount in list_mounts(spec) if not mount.get("ReadOnly")]
-    server = _Server.recognise(labels_of(spec), [image_of(spec)], targets)
+    server = _Server.recognise(labels_of(spec), image_of(spec), targets)
     risks = {port: server.explain_risk(port.protocol, port.target) for port in sorted(list_public_ports(spec))}
     return {port: risk for port, risk in risks.items() if risk}
 

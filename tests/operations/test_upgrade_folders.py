@@ -122,7 +122,7 @@ def test_the_next_deployment_of_either_command_replaces_no_container(lab, notes)
 def test_a_file_that_a_task_wrote_under_the_release_is_not_dropped_unasked(lab, notes):
     project, before = notes.project, containers(lab)
     eventually(lambda: "/www" in project.type("swarm status || true"), 90)
-    assert "--allow writes:" in project.type("swarm rollback --yes", code=1)
+    assert "--allow writes:" in project.type("swarm rollback 2 --yes", code=1)
     edit(project, "fourth")
     assert "swarm.volumes.merged" in project.deploy(code=1)
     assert (containers(lab), read(notes, "/www/upload")) == (before, ["kept"])

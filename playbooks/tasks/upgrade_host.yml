@@ -88,7 +88,7 @@
     nodes: ["{{ upgrade_node }}"]
     routers: true
     drained_slots: true
-    ignore_services: "{{ upgrade_ignored + upgrade_drained.stopped_services | default([]) }}"
+    ignore_services: "{{ [upgrade_ignored, upgrade_drained.stopped_services | default([])] | flatten }}"
     wait_timeout: "{{ swarm_upgrade_timeout | int }}"
   delegate_to: "{{ upgrade_asked }}"
   vars:

@@ -145,9 +145,9 @@ def test_a_changed_project_keeps_the_data_and_takes_over_what_a_task_wrote(notes
 
 def test_a_rollback_to_the_release_keeps_the_folder_that_has_become_a_volume(notes):
     records = notes.records()
-    notes.project.type("swarm rollback 1 --yes")
-    assert (notes.page()[0], notes.records()) == ("first", records)
-    assert read(notes, "/conf/setting", "/data/file", "/www/upload") == ["first", "late", "kept"]
+    notes.project.type("swarm rollback 3 --yes")
+    assert (notes.page()[0], notes.records()) == ("third", records)
+    assert read(notes, "/conf/setting", "/data/file", "/www/upload") == ["third", "late", "kept"]
 
 
 def test_the_backups_of_the_release_are_proved_and_restored(notes):
@@ -163,7 +163,7 @@ def test_the_command_of_the_release_still_deploys(notes):
     notes.deploy_with_the_release()
     assert (versions(notes), notes.records()) == (["fifth"] * 3, ["from the release"])
     notes.project.type("swarm rollback --yes")
-    assert notes.page()[0] == "first"
+    assert notes.page()[0] == "third"
 
 
 def test_the_offsite_copy_of_the_release_gets_new_backups(notes):

@@ -3,7 +3,7 @@
   ansible.builtin.import_tasks: facts.yml
 
 # `hostvars` lacks the role's defaults, so it tells a forgotten variable from an order.
-- name: Keep a router that the inventory does not mention
+- name: Keep a router that the inventory does not mention  # noqa: var-naming[no-role-prefix]
   ansible.builtin.set_fact:
     swarm_router: true
     swarm_router_address: >-

@@ -209,9 +209,10 @@ async def test_a_port_opens_only_on_order_when_its_guarded_route_goes(upgraded, 
     assert list_public_targets(upgraded) == [80]
 
 
-def test_an_application_that_is_built_on_a_databases_image_stays_public(tmp_path):
+@pytest.mark.parametrize(("volumes", "limited"), [([".:/app:ro"], [5432]), (["/srv/db:/data"], [5432, 8000])])
+def test_a_build_on_a_databases_image_is_a_database_if_it_has_data(tmp_path, volumes, limited):
     (tmp_path / "Dockerfile").write_text("FROM postgres:17\nCMD serve")
-    services = {"web": {"build": ".", "ports": ["8000:8000", "5432:5432"]}}
+    services = {"web": {"build": ".", "ports": ["8000:8000", "5432:5432"], "volumes": volumes}}
     project = load_project(Request([{"services": services}], str(tmp_path), "shop"), Findings())
     desired = Desired("shop", **translate_project(project).desired)
-    assert [port.target for port in list_risky_ports(desired, "web")] == [5432]
+    assert [port.target for port in list_risky_ports(desired, "web")] == limited

@@ -39,11 +39,12 @@ class _Server:
     guarded_ports: set[int]
 
     @classmethod
-    def recognise(cls, labels: Mapping[str, str], image: str, targets: list[str]) -> _Server:
+    def recognise(cls, labels: Mapping[str, str], image: str, targets: list[str], base: str = "") -> _Server:
         """A tool such as mongo-express has a database's word in its name, so only an image's whole name counts.
 
-        A build's base does not count, because an application may take only the database's client from it."""
-        servers = [image] if programs.name_program(image).removesuffix("-server") in programs.BY_WORD else []
+        A build's `base` counts only with a writable mount, because an application may need only its client."""
+        images = [base, image] if targets else [image]
+        servers = [it for it in images if programs.name_program(it).removesuffix("-server") in programs.BY_WORD]
         return cls(programs.recognise_program(labels, servers, targets), list_guarded_ports(labels))
 
     def explain_risk(self, protocol: str, target: int) -> str:
@@ -83,8 +84,8 @@ class RiskyPort:
 def list_risky_ports(desired: Desired, short: str) -> Iterator[RiskyPort]:
     """Yield the ports of a service that must not be public."""
     given, step = desired.services[short], desired.steps[short]
-    targets = [mount["target"] for mount in given["mounts"] if not mount.get("readonly")]
-    server = _Server.recognise(given["labels"], given["image"], targets)
+    targets = [it["target"] for it in given["mounts"] if not it.get("readonly") and it["type"] != "tmpfs"]
+    server = _Server.recognise(given["labels"], given["image"], targets, step.get("base_image", ""))
     for port in given["publish"]:
         published, target, protocol = port["published_port"], port["target_port"], port["protocol"]
         declared = PortConfig(PublishedPort=published, TargetPort=target, Protocol=protocol)

@@ -7,6 +7,9 @@ agent answers alone needs it only there (api/levels.py).
 # The first release of each level.
 RELEASES = {1: "0.3", 2: "0.4", 3: "0.5", 4: "0.6", 5: "0.7", 6: "0.8", 7: "0.9", 8: "0.10", 9: "0.11"}
 
+OLDEST = 8
+"""The lowest level of a cluster that this release can use or upgrade."""
+
 ANY = 1
 
 ROUTES = VOLUMES = BACKUPS = START_ORDER = PROBLEMS = RECONNECTION = 3
@@ -33,3 +36,12 @@ DATA_NOTES = 8  # hosts keep host names and unfinished initialisations with the 
 ANONYMOUS_RETRY = 8  # hosts pull without a login that the registry refuses
 
 SAFE_DEFAULTS = 9
+
+
+def describe_too_old(level: int) -> str:
+    """Say why a cluster below OLDEST is refused, and what to do. Agents that report no level count as 0."""
+    release = f"release {RELEASES[level]}" if level in RELEASES else "a release before 0.5"
+    return (
+        f"the cluster has {release}, which is no longer supported: "
+        "first upgrade it with release 0.10.0 (commit 69552c70)"
+    )

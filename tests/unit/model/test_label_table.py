@@ -36,9 +36,6 @@ def test_the_table_has_exactly_the_labels_of_each_parser(place, prefix, parsed):
     assert {name for name in listed if "NAME" not in name} == set(parsed)
 
 
-def test_the_table_has_the_levels_of_the_routes_parser():
-    for name in routes.SERVICE_LABELS:
-        assert TABLE.find(name, Place.SERVICE).level == routes.level_of(name, ""), name
 
 
 def test_each_label_that_a_parser_reads_has_a_row() -> None:

@@ -114,9 +114,7 @@ def _require_levels(view: Reader, labels: Iterable[_Given], stored: Iterable[_Gi
     unchanged = set(stored)
     for label in labels:
         if label not in unchanged and (row := TABLE.find(label.name, label.place)) is not None:
-            level = row.find_level(label.value)
-            value = f"={label.value.strip():.100}" if level > row.level else ""
-            levels.require(view, level, f"the label {label.name:.100}{value}")
+            levels.require(view, row.level, f"the label {label.name:.100}")
 
 
 def _warnings(labels: Iterable[_Given]) -> list[str]:

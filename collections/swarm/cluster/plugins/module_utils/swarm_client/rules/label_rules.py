@@ -41,9 +41,6 @@ class Place(enum.Enum):
     HOST = "the agent's own things on a host"
 
 
-def has_zone(schedule: str) -> bool:
-    """Return whether a cron expression names its time zone."""
-    return schedule.lstrip().startswith(("CRON_TZ=", "TZ="))
 
 
 class Label(NamedTuple):
@@ -51,16 +48,9 @@ class Label(NamedTuple):
 
     name: str
     place: Place
-    level: int = levels.ANY  # the cluster's feature level from which it may be set
-    levels_by_value: tuple[tuple[str, int], ...] = ()  # the values that need another level
+    level: int = levels.OLDEST  # the cluster's feature level from which it may be set
     is_internal: bool = False  # the programs set it
-    level_with_zone: int = 0  # of a schedule: the level that a time zone needs
 
-    def find_level(self, value: str) -> int:
-        """Return the feature level that the label needs with this value. A repository may end with a slash."""
-        if self.level_with_zone and has_zone(value):
-            return self.level_with_zone
-        return dict(self.levels_by_value).get(value.strip().rstrip("/"), self.level)
 
 
 class Verdict(NamedTuple):

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from swarm_agent.manager.control import backup_plans as plans
-from swarm_agent.manager.control import levels
 from swarm_agent.manager.predicates import is_drained, node_is_lost
 from swarm_agent.manager.volumes import records
 from swarm_agent.model.backup.backup_labels import (
@@ -21,26 +20,21 @@ from swarm_agent.model.backup.backup_labels import (
 from swarm_agent.model.backup.backups import STATE, BackupPlan, BackupState
 from swarm_agent.model.errors import BadRequest, Conflict, refusing
 from swarm_agent.model.host.disks import disk_is_full, disk_is_short
-from swarm_agent.model.levels import V0_6, V0_8
 from swarm_agent.model.objects import Node
 from swarm_agent.model.volume.volumes import Volume, VolumeState
 from swarm_agent.store.view import Reader
-from swarm_client.rules.label_rules import has_zone
 
 MIN_SECRET = 8  # bytes; scrypt slows guessing, but cannot protect a four-letter password
 
 
 def read_state_plan(view: Reader, labels: Mapping[str, str]) -> BackupPlan | None:
-    """Return the plan that these labels ask for; None without labels. Raises BadRequest, FailedPrecondition."""
+    """Return the plan that these labels ask for; None without labels. Raises BadRequest."""
     for name in labels:
         if name in (BEFORE, COMMAND, DEFAULT, MAX_PAUSE, VOLUMES, *PROOF_FIELDS) or not name.startswith(PREFIX):
             raise BadRequest(f"label {name} has no effect on state backups")
     with refusing(kind=BadRequest):
         if (plan := read_plan(labels)) is None:
             return None
-        levels.require(view, V0_6, "a scheduled state backup")
-        if has_zone(plan.schedule):
-            levels.require(view, V0_8, "a schedule with a time zone")
         if len(plans.access(view, plan, STATE).password.strip()) < MIN_SECRET:
             raise ValueError(f"the password in secret {plan.password_secret} must have at least {MIN_SECRET} bytes")
     return plan

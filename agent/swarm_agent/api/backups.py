@@ -23,7 +23,7 @@ from swarm_agent.manager.backups.health import assess_backups
 from swarm_agent.manager.control.lookup import find_node
 from swarm_agent.manager.predicates import is_drained
 from swarm_agent.manager.volumes import starts
-from swarm_agent.manager.volumes.records import find_volume
+from swarm_agent.manager.volumes.records import data_is_lost, find_volume
 from swarm_agent.model import times
 from swarm_agent.model.backup.backup_api import (
     BackupRequest,
@@ -108,7 +108,7 @@ async def refresh(context: Context) -> Response:
 
     def start(tx: Tx) -> Started:
         volume = find_subject(tx, context.term)
-        begin = search.start_search if search.is_needed(tx, volume) else jobs.start_listing
+        begin = search.start_search if data_is_lost(tx, volume) else jobs.start_listing
         return begin(tx, volume, restores.choose_reader(tx, volume, request.node), RNG)
 
     return json_response(await context.store.update(start))

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from swarm_agent.access import previews
 from swarm_agent.manager.backups.cluster_state import MIN_SECRET
-from swarm_agent.manager.control import backup_plans, default_plans, levels, secrets
+from swarm_agent.manager.control import backup_plans, default_plans, secrets
 from swarm_agent.manager.volumes import listing
 from swarm_agent.model.backup import backup_labels
 from swarm_agent.model.backup.backups import STATE, BackupState
@@ -22,7 +22,6 @@ from swarm_agent.model.backup.default_backups import (
 from swarm_agent.model.backup.offsite import NEEDS_PASSWORD
 from swarm_agent.model.errors import BadRequest, Conflict, refusing
 from swarm_agent.model.ids import new_id
-from swarm_agent.model.levels import V0_10
 from swarm_agent.model.objects import Secret
 from swarm_agent.model.specs import SecretSpec
 from swarm_agent.model.volume.volumes import Volume
@@ -69,7 +68,6 @@ def _read_setting(view: Reader) -> DefaultBackups:
 
 def _turn_on(tx: Tx, request: DefaultBackupsRequest) -> DefaultBackupsReport:
     """Raises BadRequest, Conflict and FailedPrecondition."""
-    levels.require(tx, V0_10, "a default for backups")
     before = _read_setting(tx)
     setting = replace(before, is_on=True, keep=request.keep or before.keep, zone=request.zone or before.zone)
     timed = default_plans.complete_labels(replace(before, password_secret="-", zone=setting.zone), {}, "")

@@ -8,11 +8,10 @@ from functools import partial
 from msgspec.structs import replace
 
 from swarm_agent.manager import history, log_purges, variable_expiry
-from swarm_agent.manager.control import levels, maintenance, secrets
+from swarm_agent.manager.control import maintenance, secrets
 from swarm_agent.manager.ends import records as end_records
 from swarm_agent.manager.leftovers import find_leftovers
 from swarm_agent.model.errors import BadRequest
-from swarm_agent.model.levels import V0_8
 from swarm_agent.model.stack.deployments import (
     Aftermath,
     Beginning,
@@ -104,8 +103,7 @@ def _forget_stack(tx: Tx, stack: str) -> None:
     history.forget(tx, stack)
     end_records.forget_stack(tx, stack)
     maintenance.turn_off(tx, stack)
-    if levels.current(tx) >= V0_8:
-        log_purges.order_purge(tx, stack, RNG, forgotten=True)
+    log_purges.order_purge(tx, stack, RNG, forgotten=True)
 
 
 async def purge_logs(context: Context) -> Response:

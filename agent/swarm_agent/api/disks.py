@@ -15,14 +15,14 @@ from swarm_agent.manager.predicates import node_is_lost
 from swarm_agent.manager.volumes.orders import orders_for
 from swarm_agent.manager.volumes.records import by_name, hostname, report_of
 from swarm_agent.manager.volumes.set_aside import judge_copy
-from swarm_agent.model import levels, times
+from swarm_agent.model import times
 from swarm_agent.model.errors import BadRequest, ClusterError, Conflict, NotFound, Unavailable
 from swarm_agent.model.host.disk_api import CopyStanding, HostDisks, JudgedCopy, UsageItem, UsageKind
 from swarm_agent.model.objects import Node, Service
 from swarm_agent.model.service.runs import stack_in
 from swarm_agent.model.volume.volume_messages import SetAside
 from swarm_agent.store.view import Reader
-from swarm_agent.system.engine import EngineHttp, decoded, suppress_refusal
+from swarm_agent.system.engine import EngineHttp, decoded
 from swarm_agent.volumes.store import FOLDER_ID
 
 from . import own_disks
@@ -155,7 +155,4 @@ async def _ask_host(context: LocalContext, node: Node, kind: type[T], method: st
     if node_is_lost(node):
         raise Unavailable(f"{name} is down")
     async with EngineHttp(name, partial(context.node.connect_engine, node.id, agent=True)) as agent:
-        unknown_call = (404,) if levels.of_node(node) < levels.V0_8 else ()
-        with suppress_refusal(*unknown_call):
-            return decoded(kind, await agent.ask(method, f"/swarm-agent/v1/{call}", timeout=seconds) or b"null")
-    raise Conflict(f"{name} runs a release before 0.8", remedy="see `swarm upgrade`")
+        return decoded(kind, await agent.ask(method, f"/swarm-agent/v1/{call}", timeout=seconds) or b"null")

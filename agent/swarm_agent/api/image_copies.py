@@ -7,10 +7,8 @@ from __future__ import annotations
 
 import asyncio
 
-from swarm_agent.manager.control import levels
 from swarm_agent.manager.control.lookup import find
 from swarm_agent.manager.images import safety
-from swarm_agent.model.levels import V0_6
 from swarm_agent.model.objects import Node
 
 from .context import Context
@@ -21,9 +19,7 @@ POLL = 0.5
 
 
 async def list_copies(context: Context) -> Response:
-    """Raises FailedPrecondition below feature level 4."""
     view, query = await context.store.read(), context.request.query
-    levels.require(view, V0_6, "the list of image copies")
     without = find(view, Node, query["without"]).id if query.get("without") else ""
     return json_response(safety.survey(view, query.get("stack", ""), without))
 

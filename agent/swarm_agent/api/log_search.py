@@ -13,7 +13,6 @@ from operator import itemgetter
 
 import msgspec
 
-from swarm_agent.model import levels
 from swarm_agent.model.errors import NOT_IN_SWARM, BadRequest, ClusterError, Unavailable
 from swarm_agent.model.objects import Node, Service, Task
 from swarm_agent.model.service.runs import stack_in
@@ -101,9 +100,6 @@ async def search_this_host(context: LocalContext) -> Stream:
 async def search_all_hosts(context: LocalContext) -> Stream:
     """Search the cluster's logs. Raises ClusterError."""
     query, view = read_query(context.request), await context.node.manager().store.read()
-    from swarm_agent.manager.control.levels import require  # workers do not need the managers' code
-
-    require(view, levels.V0_8, "the search of logs")
     purge = view.get(LogPurge, query.stack)
     parameters = {**context.request.query, "purge": purge.token if purge else ""}
     answers = [HostAnswer(node, _ask_host(context.node, node, parameters)) for node in view.all(Node)]

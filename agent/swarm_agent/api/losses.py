@@ -13,7 +13,6 @@ import contextlib
 import time
 from functools import partial
 
-from swarm_agent.manager.control import levels
 from swarm_agent.manager.control.lookup import find, find_node
 from swarm_agent.manager.control.routes import routed
 from swarm_agent.manager.loss import absence, drain
@@ -24,7 +23,6 @@ from swarm_agent.manager.routes import probe
 from swarm_agent.model.errors import BadRequest, FailedPrecondition
 from swarm_agent.model.host.reboots import Absence
 from swarm_agent.model.kinds import KINDS
-from swarm_agent.model.levels import V0_7
 from swarm_agent.model.objects import Node
 from swarm_agent.store.view import Reader
 from swarm_agent.transfers.threads import run_blocking
@@ -85,7 +83,6 @@ async def of_reboot(context: Context) -> Response:
     if context.request.flag("drain"):
         findings = await run_blocking(partial(drain.predict, objects, time.time_ns(), node))
         return json_response(Absence(findings=findings))
-    levels.require(view, V0_7, "a planned reboot")
     with_names = context.request.query.get("names") != "0"
     names = {name for _service, wanted in routed(view) if with_names for name in wanted.hosts}
     work = partial(absence.predict, objects, await _resolve(names), time.time_ns(), node)

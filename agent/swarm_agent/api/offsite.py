@@ -12,7 +12,7 @@ from swarm_agent.backups.errors import BackupError
 from swarm_agent.backups.key_rights import probe_rights
 from swarm_agent.backups.offsite import probe
 from swarm_agent.manager.backups import cluster_state, offsite, offsite_health, steps
-from swarm_agent.manager.control import levels, secrets
+from swarm_agent.manager.control import secrets
 from swarm_agent.model.backup import backup_labels
 from swarm_agent.model.backup.backup_keys import read_keys
 from swarm_agent.model.backup.backup_messages import Access
@@ -29,7 +29,6 @@ from swarm_agent.model.backup.offsite import (
 )
 from swarm_agent.model.errors import BadRequest, Conflict, refusing
 from swarm_agent.model.ids import new_id
-from swarm_agent.model.levels import V0_7, V0_8
 from swarm_agent.model.objects import Cluster, Secret
 from swarm_agent.model.specs import SecretSpec
 from swarm_agent.store.tx import Tx
@@ -55,7 +54,6 @@ async def status(context: Context) -> Response:
 async def declare(context: Context) -> Response:
     """A setting is stored only if its repository works. So a mistyped key does not end the copies."""
     request, view = context.request.json(OffsiteRequest), await context.store.read()
-    levels.require(view, V0_7, "an off-site copy")
     repository, known = _checked(request), offsite.get_setting(view)
     password = offsite.read_state_password(view, request.password)
     if not password:
@@ -73,12 +71,8 @@ async def declare(context: Context) -> Response:
         rights = await (_test_rights(access, RIGHTS_SECONDS) if is_same else _test_with_rights(view, access))
     if rights.protection in (Protection.UNTESTED, Protection.UNUSABLE):
         rights = replace(rights, append_only=was_append_only and (is_same or is_paused))
-    if is_same and levels.current(view) < V0_8:  # an unchanged setting must not fail a playbook during an upgrade
-        rights = replace(rights, append_only=False)
     if is_same and rights.append_only == was_append_only:
         return json_response(OffsiteChange(changed=False, rights=rights))
-    if rights.append_only:
-        levels.require(view, V0_8, "an off-site copy whose keys may not delete backups")
 
     def store(tx: Tx) -> None:
         if offsite.read_state_password(tx, request.password) != password:

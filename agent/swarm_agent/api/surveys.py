@@ -15,13 +15,12 @@ from urllib.parse import quote
 
 from msgspec.structs import replace
 
-from swarm_agent.model import levels
 from swarm_agent.model.host.survey import BoundPort, ForeignListener, ForeignNetwork, HostSurvey, OutdatedName
 from swarm_agent.model.objects import Node
 from swarm_agent.model.service.depends_on import STACK
 from swarm_agent.network.kernel import docker_proxy
 from swarm_agent.rpc.engine_streams import ask_engines
-from swarm_agent.system.engine import EngineHttp, EngineRefusal
+from swarm_agent.system.engine import EngineHttp
 from swarm_agent.system.listeners import SocketOwner, find_listeners
 from swarm_agent.volumes.foreign.containers import (
     PROJECT,
@@ -73,28 +72,19 @@ async def ask_hosts(context: LocalContext, question: SurveyQuestion) -> list[Hos
     """Return a survey of each node, or the reason why it has none."""
     nodes = sorted(context.node.manager().store.view().all(Node), key=lambda node: node.description.hostname)
     ready = [node.id for node in nodes if node.status.state == "ready"]
-    older = {node.id for node in nodes if levels.of_node(node) < levels.V0_9}
     connect = partial(context.node.connect_engine, agent=True)
     answers = await ask_engines(ready, connect, partial(_ask_host, question), ANSWER_SECONDS)
     surveys = []
     for node in nodes:
         answer = answers.get(node.id, f"the host is {node.status.state}")
-        if isinstance(answer, EngineRefusal):
-            answer = "it runs a release before 0.9" if node.id in older else str(answer)
         survey = HostSurvey(error=answer) if isinstance(answer, str) else answer
         surveys.append(replace(survey, node_id=node.id, hostname=node.description.hostname))
     return surveys
 
 
-async def _ask_host(question: SurveyQuestion, agent: EngineHttp) -> HostSurvey | EngineRefusal:
-    """Return a 404 too, because only the node's level tells what it means."""
+async def _ask_host(question: SurveyQuestion, agent: EngineHttp) -> HostSurvey:
     query = {key: ",".join(getattr(question, key)) for key in _LISTS}
-    try:
-        return await agent.get(HostSurvey, f"/swarm-agent/v1/own-survey/{quote(question.stack, safe='')}", query)
-    except EngineRefusal as refusal:
-        if refusal.status != 404:
-            raise
-        return refusal
+    return await agent.get(HostSurvey, f"/swarm-agent/v1/own-survey/{quote(question.stack, safe='')}", query)
 
 
 async def survey_host(engine: EngineClient, question: SurveyQuestion, managed: Container[str]) -> HostSurvey:

@@ -7,11 +7,9 @@ import contextlib
 
 from msgspec.structs import replace
 
-from swarm_agent.manager.control import levels
 from swarm_agent.manager.images import tags
 from swarm_agent.model import times
 from swarm_agent.model.image.tags import TagChecks
-from swarm_agent.model.levels import V0_10
 from swarm_agent.store.tx import Tx
 
 from .context import Context
@@ -34,7 +32,6 @@ async def report(context: Context) -> Response:
 async def check(context: Context) -> Response:
     """A tag whose registry is too slow gets that as its reason."""
     view, stacks = await context.manager.store.read(), _choose_stacks(context)
-    levels.require(view, V0_10, "the check of tags")
     began = times.now()
     with contextlib.suppress(TimeoutError):
         async with asyncio.timeout(CHECK_SECONDS):
@@ -51,7 +48,6 @@ async def set_daily(context: Context) -> Response:
     def store(tx: Tx) -> None:
         if is_on == tags.is_daily(tx):
             return
-        levels.require(tx, V0_10, "the check of tags")
         setting = tx.get(TagChecks, TagChecks.ID)
         tx.update(replace(setting, is_on=is_on)) if setting else tx.create(TagChecks(id=TagChecks.ID, is_on=is_on))
 

@@ -17,7 +17,6 @@ from swarm_agent.access.calls import administrators_only, require_stack
 from swarm_agent.manager.control.lookup import find_node
 from swarm_agent.manager.loss.memory import Measured
 from swarm_agent.manager.predicates import node_is_lost
-from swarm_agent.model import levels
 from swarm_agent.model.base import encode
 from swarm_agent.model.errors import NOT_A_MANAGER, BadRequest, ClusterError, Unavailable
 from swarm_agent.model.objects import Node
@@ -100,5 +99,4 @@ async def _ask_hosts(manager: ClusterNode, nodes: Sequence[Node], question: Usag
         except (ClusterError, TimeoutError):
             return "its agent does not answer"
 
-    asked = [node for node in nodes if levels.of_node(node) >= levels.V0_10 or node_is_lost(node)]
-    return dict(zip((node.id for node in asked), await asyncio.gather(*map(ask, asked)), strict=True))
+    return dict(zip((node.id for node in nodes), await asyncio.gather(*map(ask, nodes)), strict=True))

@@ -3,8 +3,7 @@
 Each change goes through the same control function as the real request, and sees the changes before it. A service that
 exists is updated. It may refer to networks, secrets and configs by name, because new ones have no ids yet.
 
-With `?warnings=1`, the answer also has the warnings about the state after all changes. Clients must ask for them,
-because those of release 0.6 take every entry for a refusal.
+With `?warnings=1`, the answer also has the warnings about the state after all changes.
 
 The changes of an access key pass its rules too. Each privilege that it lacks is a rejection of its own.
 """

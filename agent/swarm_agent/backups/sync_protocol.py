@@ -2,7 +2,7 @@
 
     SyncOpen              → SyncAnswer, the RepositoryContent as JSON
     SyncGet               → SyncAnswer, the file
-    SyncCheck             → SyncAnswer with the damaged files; from level 5 on
+    SyncCheck             → SyncAnswer with the damaged files
     SyncPrepare           → SyncAnswer
     SyncPut               → SyncAnswer; then the file → SyncAnswer
     SyncDelete, SyncEnd  → SyncAnswer

@@ -437,8 +437,6 @@ class DataPlane:
         members = [member for member in gossip.members() if member.state is not State.LEFT]
         live = {member.id: member for member in members if member.state.live}
         hosts = {owner: peer.underlay for owner, peer in peers if peer.underlay and owner in live}
-        if not key:  # agents before 0.4 announce their address only in the member metadata
-            hosts = {id_: decode_meta(member.meta)[0] or member.host for id_, member in live.items()} | hosts
         rows = self._endpoints.read(gossip, own, key)
         tables = NetworkTables(
             networks=self._welcome.networks,
@@ -495,7 +493,7 @@ class TrustedRows(Generic[R]):
 
     def read(self, gossip: GossipNode, own: str, key: str) -> list[tuple[str, R]]:
         """The rows, each with its owner. `own`: this node's id; its rows are not verified. `key`: the leader's public
-        signing key, "" while the cluster has agents without signature support."""
+        signing key, as in `Welcome`."""
         before = self._cache
         found = self._cache = {}
         for row in gossip.rows(self._table):

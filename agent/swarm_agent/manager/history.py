@@ -16,7 +16,6 @@ from swarm_agent.model.backup.backups import BackupState, JobAction
 from swarm_agent.model.base import encode
 from swarm_agent.model.errors import BadRequest, Conflict, NotFound
 from swarm_agent.model.ids import new_id
-from swarm_agent.model.levels import V0_6, V0_7, V0_8, V0_9, V0_10
 from swarm_agent.model.objects import AnswerCheck, CheckState, Config, Network, Secret, Service, Task
 from swarm_agent.model.requests import IPAMRequest, IPAMRequestConfig, NetworkCreateRequest
 from swarm_agent.model.service.depends_on import STACK
@@ -47,7 +46,6 @@ from swarm_agent.store.view import Reader
 from swarm_client.rules.partial_commits import ONLY
 from swarm_client.rules.words import to_one_line
 
-from .control import levels
 from .control.names import validate_object_name
 from .control.site_pages import list_page_configs
 from .predicates import is_live, is_running
@@ -86,7 +84,7 @@ def find_unrecorded(view: Reader, stack: str) -> DeploymentResult | None:
     if services_of(view, stack):
         return None if of_stack(view, stack) else DeploymentResult.FOUND
     was_deployed = any(it.kept for it in list_since_removal(view, stack))
-    return DeploymentResult.REMOVED if was_deployed and levels.current(view) >= V0_10 else None
+    return DeploymentResult.REMOVED if was_deployed else None
 
 
 def list_releases(view: Reader, stack: str) -> list[Deployment]:
@@ -126,7 +124,6 @@ def find(view: Reader, id_: str) -> Deployment:
 
 def begin(tx: Tx, request: Beginning, rng: random.Random, *, tidies_others: bool = True) -> Deployment:
     """An earlier entry that never ended has lost its client. Raises InvalidArgument, FailedPrecondition."""
-    levels.require(tx, V0_6, "the history of a stack")
     validate_object_name(request.stack)
     previews.require_open(tx, request.stack)
     earlier = of_stack(tx, request.stack)
@@ -141,15 +138,14 @@ def begin(tx: Tx, request: Beginning, rng: random.Random, *, tidies_others: bool
     entry = Deployment(
         id=new_id(rng), stack=request.stack, number=number, user=user, commit=commit, restores=request.restores
     )
-    entry = _with_allowed(tx, entry, request.allowed)
+    entry = _with_allowed(entry, request.allowed)
     if earlier and earlier[-1].baseline is not None:
         entry = replace(entry, baseline=earlier[-1].baseline)
         tx.update(replace(find(tx, earlier[-1].id), baseline=None))
-    if request.lineage is not None and levels.current(tx) >= V0_7:
+    if request.lineage is not None:
         entry = replace(entry, lineage=_checked_lineage(request.lineage))
-    if levels.current(tx) >= V0_8:
-        entry = replace(entry, inputs=_choose_inputs(request, earlier))
-    if request.source is not None and levels.current(tx) >= V0_7:
+    entry = replace(entry, inputs=_choose_inputs(request, earlier))
+    if request.source is not None:
         return tx.create(replace(entry, source=_checked(request.source)))
     restored = next((it.source for it in earlier if it.number == request.restores), None)
     return tx.create(replace(entry, source=restored or (earlier[-1].source if earlier else None)))
@@ -157,19 +153,18 @@ def begin(tx: Tx, request: Beginning, rng: random.Random, *, tidies_others: bool
 
 def note_allowed(tx: Tx, id_: str, allowed: dict[str, str]) -> None:
     """Replace the waived findings of a running deployment. Raises NotFound, Conflict, BadRequest."""
-    tx.update(_with_allowed(tx, find_running(tx, id_), allowed))
+    tx.update(_with_allowed(find_running(tx, id_), allowed))
 
 
 def note_failed_images(tx: Tx, id_: str, images: list[str]) -> None:
     """Raises NotFound, Conflict."""
-    if levels.current(tx) >= V0_10:
-        kept = [image for image in images if len(image) <= 2 * _LONGEST][:MOST_BACKUPS]
-        tx.update(replace(find_running(tx, id_), failed_images=kept))
+    kept = [image for image in images if len(image) <= 2 * _LONGEST][:MOST_BACKUPS]
+    tx.update(replace(find_running(tx, id_), failed_images=kept))
 
 
-def _with_allowed(view: Reader, entry: Deployment, allowed: dict[str, str]) -> Deployment:
+def _with_allowed(entry: Deployment, allowed: dict[str, str]) -> Deployment:
     """Return the entry with its waived findings. The more there are, the shorter are their facts."""
-    if not allowed or levels.current(view) < V0_9:
+    if not allowed:
         return entry
     if len(encode(list(allowed))) > _LONGEST_INPUTS:
         raise BadRequest(f"the names of a deployment's allowed findings may have up to {_LONGEST_INPUTS} bytes")
@@ -209,7 +204,6 @@ def find_running(view: Reader, id_: str) -> Deployment:
 
 def note_backup(tx: Tx, id_: str, request: DeploymentBackup) -> Deployment:
     """Enter a backup that runs or has just ended. Raises NotFound, Conflict, FailedPrecondition."""
-    levels.require(tx, V0_7, "a backup in the history of a stack")
     entry, volume = find_running(tx, id_), records.find_volume(tx, request.volume)
     state = tx.get(BackupState, volume.id) or BackupState()
     stored = next((it for it in state.snapshots if it.job == request.job), None)
@@ -303,13 +297,12 @@ def finish(
     """A deployment that repeats the one before takes its place among the kept ones. Raises NotFound, Conflict."""
     if result is DeploymentResult.RUNNING:
         raise BadRequest("running is not a valid final result of a deployment")
-    whole = whole and result not in RESTORABLE and levels.current(tx) >= V0_9
+    whole = whole and result not in RESTORABLE
     is_possible = result in RESTORABLE if aftermath is Aftermath.MIXED else result in UNFINISHED
-    aftermath = aftermath if is_possible and levels.current(tx) >= V0_10 else None
+    aftermath = aftermath if is_possible else None
     ended = replace(find_running(tx, id_), result=result, whole=whole, aftermath=aftermath)
     ended = replace(ended, baseline=_hand_on_baseline(ended), site=None)
-    if levels.current(tx) >= V0_8:
-        ended = replace(ended, evidence=_collect_evidence(tx, ended) | ended.evidence)
+    ended = replace(ended, evidence=_collect_evidence(tx, ended) | ended.evidence)
     before = [it for it in of_stack(tx, ended.stack) if it.number < ended.number]
     if result is DeploymentResult.FAILED and before and before[-1].source is not None:
         ended = replace(ended, source=before[-1].source)  # a failure does not give the stack to another project
@@ -321,7 +314,7 @@ def finish(
     last_whole = next((it for it in reversed(earlier) if not it.aftermath), None) if aftermath else None
     for one in (*repeated, *(it for it in earlier[: 1 - KEPT] if it is not last_whole)):
         _drop_contents(tx, one)
-    if repeated and levels.current(tx) >= V0_10:
+    if repeated:
         ended = replace(ended, repeats=[*repeated[0].repeats, repeated[0].number][-LISTED:])
     images = sorted({image for spec in specs.values() for image in images_of(spec.task_template)})
     return tx.update(replace(ended, kept=True, images=images))

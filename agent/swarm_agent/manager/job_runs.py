@@ -5,7 +5,6 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from swarm_agent.model.errors import BadRequest, Conflict
-from swarm_agent.model.levels import V0_8
 from swarm_agent.model.objects import JobStatus, Service, Task, Version
 from swarm_agent.model.service.ends import (
     CRASHES,
@@ -23,7 +22,6 @@ from swarm_agent.model.times import rfc3339, seconds_between
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
 
-from .control import levels
 from .control.lookup import find
 from .control.services import require_manual_runs
 from .ends.records import find_open_run, name_host, read_own_records, read_records
@@ -37,7 +35,6 @@ def find_job(view: Reader, term: str) -> Service:
     service = find(view, Service, term)
     if service.job_status is None or is_run(service):
         raise BadRequest(f"service {service.spec.name} is not a job; a job has the mode replicated-job or global-job")
-    levels.require(view, V0_8, "the record of a job's runs")
     return service
 
 

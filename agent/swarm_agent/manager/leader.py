@@ -45,7 +45,6 @@ from .routes import table as route_table
 from .routes.certificate_loop import CertificateLoop
 from .routes.routers import RouterStates
 from .routes.site_checks import SiteChecks
-from .row_signing import RowSigning
 from .scheduler.core import Scheduler
 from .variable_expiry import VariableSweeper
 from .volumes import orders as volume_orders
@@ -109,7 +108,6 @@ class Leader:
             VariableSweeper(store),
             VolumeLoop(store, self.dispatcher.reports, clock=clock, rng=rng),
             RootRotation(store, rng=rng),
-            RowSigning(store),
             EncryptionSwitch(store),
             CertificateLoop(store, clock=clock),
             RouterStates(store, self.dispatcher.reports),

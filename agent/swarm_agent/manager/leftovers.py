@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import itertools
 
-from swarm_agent.model.levels import V0_10
 from swarm_agent.model.service.extensions import follows_compose
 from swarm_agent.model.stack.deployments import Aftermath, Deployment, DeploymentResult, KeptService
 from swarm_agent.model.times import parse_rfc3339
@@ -12,7 +11,6 @@ from swarm_agent.store.view import Reader
 from swarm_client.rules.partial_commits import ONLY, has_deployed
 
 from . import history
-from .control import levels
 
 
 def list_changed_services(view: Reader, good: Deployment, attempt: Deployment) -> list[str]:
@@ -32,7 +30,7 @@ def find_leftovers(view: Reader, ended: Deployment) -> dict[str, KeptService | N
     None means that the stack is settled."""
     before = [it for it in history.list_since_removal(view, ended.stack) if it.number < ended.number]
     attempts = list(itertools.takewhile(lambda it: it.result in history.UNFINISHED or it.aftermath, reversed(before)))
-    if ONLY not in ended.commit or ended.restores or not attempts or levels.current(view) < V0_10:
+    if ONLY not in ended.commit or ended.restores or not attempts:
         return None
     if not any(it.kept and it.aftermath is not Aftermath.MIXED for it in before):  # some services may not exist yet
         return {} if any(ONLY not in it.commit for it in attempts) else None

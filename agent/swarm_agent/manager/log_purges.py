@@ -7,19 +7,16 @@ import random
 from msgspec.structs import replace
 
 from swarm_agent.model.ids import new_id
-from swarm_agent.model.levels import V0_8
 from swarm_agent.model.objects import Node
 from swarm_agent.model.stack.logs import MOST_PURGES, LogOrders, LogPurge
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
 
-from .control import levels
 from .feeds import Feed
 
 
 def order_purge(tx: Tx, stack: str, rng: random.Random, *, forgotten: bool = False) -> None:
     """Store a new purge of a stack's logs. Raises FailedPrecondition."""
-    levels.require(tx, V0_8, "the purge of logs")
     if earlier := tx.get(LogPurge, stack):
         tx.update(replace(earlier, token=new_id(rng), forgotten=forgotten))
         return

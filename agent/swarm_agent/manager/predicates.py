@@ -10,7 +10,7 @@ import enum
 from functools import cached_property
 
 from swarm_agent.model.host.checks import Effect, effect_on
-from swarm_agent.model.objects import FeatureLevel, Node, Service, Task
+from swarm_agent.model.objects import Node, Service, Task
 from swarm_agent.model.routing.router_state import RouterState
 from swarm_agent.model.service.ends import EndCause
 from swarm_agent.model.specs import ServiceSpec
@@ -94,12 +94,6 @@ WAITING = "waiting for "
 def is_held(task: Task) -> bool:
     """Whether the task is ready to start and says which dependency it waits for."""
     return task.status.state is TaskState.READY and task.status.waits(FOR_DEPENDENCY)
-
-
-def stored_level(view: Reader) -> int:
-    """The cluster's feature level; 0 below the first that is stored."""
-    stored = view.get(FeatureLevel, FeatureLevel.ID)
-    return stored.level if stored is not None else 0
 
 
 def has_ended(task: Task) -> bool:

@@ -18,7 +18,6 @@ from swarm_agent.access.ownership import stack_of
 from swarm_agent.model.backup.backup_labels import REPOSITORY
 from swarm_agent.model.backup.backups import BackupState
 from swarm_agent.model.kinds import Kind
-from swarm_agent.model.levels import V0_9
 from swarm_agent.model.objects import Config, Network, Secret, Service
 from swarm_agent.model.specs import Mount, ServiceSpec
 from swarm_agent.model.stack.access import AccessKey
@@ -34,7 +33,6 @@ from swarm_agent.store.view import Reader
 from swarm_client.rules.preview_names import name_set
 from swarm_client.rules.variable_expiry import EXPIRY_DAYS
 
-from .control import levels
 from .reconcile.single_loop import BackgroundLoop
 
 log = logging.getLogger(__name__)
@@ -46,7 +44,7 @@ _LASTING: tuple[Kind, ...] = (Service, Network, Secret, Config, Volume, Deployme
 
 def note_outside_data(tx: Tx, stack: str, spec: ServiceSpec) -> None:
     """Rule out the expiry if this service's data can outlast the stack. The history forgets such a service in time."""
-    if levels.current(tx) < V0_9 or not _may_have_data_elsewhere(stack, spec):
+    if not _may_have_data_elsewhere(stack, spec):
         return
     if (expiry := tx.get(VariableExpiry, stack)) is None:
         tx.create(VariableExpiry(id=stack, never=True))
@@ -65,7 +63,7 @@ def begin_expiry(tx: Tx, stack: str, *, is_removed: bool) -> None:
         return
     if earlier is not None:  # it was deployed again since the last pass
         tx.delete(VariableExpiry, stack)
-    if not is_removed or levels.current(tx) < V0_9:
+    if not is_removed:
         return
     has_backups = any(stack_of(tx, state) == stack for state in tx.all(BackupState))
     has_values = bool(tx.find(Variable, stack=stack)) or bool(tx.find(VariableRecord, stack=stack))

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import msgspec
 
-from . import levels
+from swarm_client.rules.levels import OLDEST
+
 from .base import redacted_repr
 
 
@@ -17,4 +18,4 @@ class SessionMessage(msgspec.Struct, frozen=True, kw_only=True, tag_field="type"
     @property
     def needs(self) -> int:
         """The feature level that the receiver must have."""
-        return levels.V0_3
+        return OLDEST

@@ -115,7 +115,7 @@ class UpdateStatus(Object, frozen=True):
     started_at: str | None = None
     completed_at: str | None = None
     message: str = ""
-    # From level 8 on: whether the message ends with what the update waits for, and the failed wait that has ended it.
+    # Whether the message ends with what the update waits for, and the failed wait that has ended it.
     waiting: bool = False
     obstacle: str = ""
 
@@ -159,7 +159,7 @@ class Service(Declared, frozen=True):
     endpoint: Endpoint = always(Endpoint)
     update_status: UpdateStatus | None = None
     job_status: JobStatus | None = None
-    answer_check: AnswerCheck | None = None  # from level 6 on
+    answer_check: AnswerCheck | None = None
     # Changes only when the spec changes. Each task records the version that it was created from.
     # (A default value, not a factory, because only plain defaults are omitted from the API's JSON.)
     spec_version: Version = msgspec.field(default=Version(), name="_SpecVersion")
@@ -171,7 +171,7 @@ class Service(Declared, frozen=True):
     released: int = msgspec.field(default=-1, name="_Released")
     # When a user requested a rebalance (RFC 3339); empty once it is done.
     rebalance: str = msgspec.field(default="", name="_Rebalance")
-    # From level 7 on: the routes of outdated tasks (routing/versions.py), and the ids of the services of its stack that
+    # The routes of outdated tasks (routing/versions.py), and the ids of the services of its stack that
     # had some of its routes when it claimed them.
     former_routes: list[FormerRoutes] = msgspec.field(default_factory=list, name="_FormerRoutes")
     takes_routes_from: list[str] = msgspec.field(default_factory=list, name="_TakesRoutesFrom")
@@ -221,9 +221,9 @@ class TaskStatus(Object, frozen=True):
     container_status: ContainerStatus | None = None
     port_status: PortStatus = always(PortStatus)
     written: list[str] = []  # some files that the task has written to its content (project_folders.py)
-    end: ObservedEnd | None = None  # from level 6 on
+    end: ObservedEnd | None = None
     start: StartRecord | None = None  # only of a task with `usual_start`
-    wait: str = ""  # from level 8 on: one of reasons.WAITS
+    wait: str = ""  # one of reasons.WAITS
 
     def waits(self, reason: str) -> bool:
         return find_wait(self.state, self.wait, self.message, self.err) == reason
@@ -254,7 +254,7 @@ class Task(Stored, frozen=True):
     generic_resources: list[GenericResource] = []
     job_iteration: Version | None = None
     volumes: None = always(lambda: None)  # cluster volumes are not supported; engines 23+ emit this field
-    standby: bool = False  # from level 6 on: routers give it no visitors (manager/orchestrator/standby.py)
+    standby: bool = False  # routers give it no visitors (manager/orchestrator/standby.py)
     # Internal: the service as it was when the task was created.
     spec_version: Version | None = msgspec.field(default=None, name="_SpecVersion")
     service_name: str = msgspec.field(default="", name="_ServiceName")
@@ -279,11 +279,11 @@ class Task(Stored, frozen=True):
     claims: list[VolumeClaim] = msgspec.field(default_factory=list, name="_Claims")
     # It is a routed task of an update that has not completed. It fails unless it opens its routed ports in time.
     must_listen: bool = msgspec.field(default=False, name="_OnTrial")
-    # From level 7 on, for a routed task of a Compose service: the last start that opened the routed ports.
+    # For a routed task of a Compose service: the last start that opened the routed ports.
     usual_start: StartRecord | None = msgspec.field(default=None, name="_UsualStart")
     # Its service had routes when the task was asked to stop. `service_labels` may be older than them.
     was_routed: bool = msgspec.field(default=False, name="_WasRouted")
-    # From level 6 on: why the leader stopped it (ends.EndCause), and whether an `EndRecord` has its end.
+    # Why the leader stopped it (ends.EndCause), and whether an `EndRecord` has its end.
     stop_cause: str = msgspec.field(default="", name="_StopCause")
     is_recorded: bool = msgspec.field(default=False, name="_IsRecorded")
 
@@ -318,7 +318,7 @@ class NodeTLSInfo(Object, frozen=True):
 
 
 class AgentDescription(Object, frozen=True):
-    """A node's agent. Swarm has no such field. Releases before 0.5 report no version."""
+    """A node's agent. Swarm has no such field."""
 
     version: str = ""
     feature_level: int = 0
@@ -416,11 +416,7 @@ class Config(Stored, frozen=True):
 
 
 class FeatureLevel(Stored, frozen=True):
-    """The cluster's feature level, from level 3 on (levels.py). There is one object of this kind.
-
-    Releases before 0.5 stop at a log entry or snapshot of an unknown kind and print its name. So they cannot lead the
-    cluster or restore its backups, and the name tells the operator why.
-    """
+    """The cluster's feature level (levels.py). There is one such object. `KIND` is stored, so its text stays."""
 
     KIND: ClassVar[str] = "feature level (this cluster needs agent 0.5 or later)"
     ID: ClassVar[str] = "level"

@@ -11,7 +11,6 @@ from typing import Any, TypeVar, get_args
 
 import msgspec
 
-from . import levels
 from .backup.backup_messages import BackupOrders, BackupReport
 from .backup.proof_messages import ProofOrders, ProofReport
 from .host.checks import CheckReport
@@ -56,18 +55,11 @@ class Hello(SessionMessage, frozen=True, tag="hello"):
     data_path: DataPath | None = None
     agent: str = ""
     host_uses: list[HostUse] = []
-    origin: Origin | None = None  # releases before 0.5 send none
-
-    @property
-    def level(self) -> int:
-        """The sender's feature level. Releases before 0.5 report none, and only 0.3 sends no data path."""
-        if self.description.agent is not None:
-            return self.description.agent.feature_level
-        return levels.V0_3 if self.data_path is None else levels.V0_4
+    origin: Origin | None = None
 
 
 class Heartbeat(SessionMessage, frozen=True, tag="beat"):
-    """`clock`: the host's time in nanoseconds since the epoch. Releases before 0.7 send none."""
+    """`clock`: the host's time in nanoseconds since the epoch."""
 
     clock: int = 0
 
@@ -117,8 +109,9 @@ class Welcome(SessionMessage, frozen=True, tag="welcome"):
     issuer: str = ""  # base64 DER public key of the current issuer; certificates from other issuers must be renewed
     peers: list[PeerRow] = []  # the peer rows that this node must gossip
     membership: bytes = b""  # the leader's signature on this node's id and its address for gossip
-    row_key: str = ""  # public key that verifies other nodes' rows; "": rows need no signature
-    level: int = 0  # the cluster's feature level; leaders before 0.5 send none
+    # The public key that verifies other nodes' rows. Release 0.10 sends none for a minute after an upgrade from 0.3.
+    row_key: str = ""
+    level: int = 0  # the cluster's feature level
     encryption: EncryptionStage = EncryptionStage.OFF
 
 
@@ -153,19 +146,11 @@ class OpenStream(SessionMessage, frozen=True, tag="open-stream"):
     id: str
     agent: bool = False
 
-    @property
-    def needs(self) -> int:
-        return levels.V0_4 if self.agent else levels.V0_3
-
 
 class GetImage(SessionMessage, frozen=True, tag="get-image"):
     """Download this image from another host before any task needs it."""
 
     reference: str
-
-    @property
-    def needs(self) -> int:
-        return levels.V0_4
 
 
 class Prefetch(SessionMessage, frozen=True, tag="prefetch"):
@@ -173,19 +158,11 @@ class Prefetch(SessionMessage, frozen=True, tag="prefetch"):
 
     needed: NeededImage
 
-    @property
-    def needs(self) -> int:
-        return levels.V0_7
-
 
 class Challenge(SessionMessage, frozen=True, tag="challenge"):
     """Prove that this session is alive now. A heartbeat does not, because it may have waited in a buffer."""
 
     nonce: str
-
-    @property
-    def needs(self) -> int:
-        return levels.V0_5
 
 
 class NotWelcome(SessionMessage, frozen=True, tag="refused"):
@@ -234,11 +211,6 @@ ToNode = (
 )
 
 encode_message = msgspec.msgpack.Encoder().encode
-
-
-def encode_refusal(reason: str, level: int) -> bytes:
-    """`NotWelcome` for an agent of that level. Releases before 0.5 lack it, but log an unknown message's type."""
-    return encode_message(NotWelcome(reason=reason) if level >= levels.V0_5 else {"type": reason})
 
 
 def _decoder(known: Any) -> Callable[[bytes], Any]:

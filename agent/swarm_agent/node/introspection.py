@@ -60,7 +60,7 @@ class Introspection:
         membership, view = self._membership(), self._view()
         if view is None:
             return LevelReport(CURRENT, membership.state.level if membership is not None else 0)
-        return LevelReport(CURRENT, levels.current(view), levels.of_nodes(view))
+        return LevelReport(CURRENT, levels.read_stored(view), levels.of_nodes(view))
 
     async def quorum(self, error: str, kind: str = "", *, survey: bool) -> QuorumReport:
         """Whether this host finds a leader, and what a manager knows without one. `error`: /info's."""

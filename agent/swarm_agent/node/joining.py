@@ -56,7 +56,8 @@ async def join(node: Lifecycle, request: JoinRequest) -> None:
                 await node.settle()
         except TimeoutError:
             joining.add_done_callback(partial(_joined_late, node))
-            raise Unavailable(errors.JOIN_TIMEOUT) from None
+            refusal = node.membership.session.refusal if node.membership is not None else ""
+            raise Unavailable(refusal or errors.JOIN_TIMEOUT) from None
 
 
 async def _readmit(node: Lifecycle, membership: Membership, request: JoinRequest) -> None:

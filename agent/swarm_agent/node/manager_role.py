@@ -14,18 +14,27 @@ import ssl
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack
 from dataclasses import dataclass
+from functools import partial
 from typing import TypeVar
 
 from swarm_agent.identity.autolock import Autolock
 from swarm_agent.identity.certificates import CertificateStore
 from swarm_agent.identity.state import SavedState, StateFolder
+from swarm_agent.manager.control import levels
 from swarm_agent.manager.counts import Counts
 from swarm_agent.manager.dispatcher.dispatcher import Dispatcher
 from swarm_agent.manager.events import History
 from swarm_agent.manager.leader import KeysSettled, Leader
 from swarm_agent.manager.raft_roster import UNREACHABLE, can_remove
 from swarm_agent.manager.routes.site_checks import SiteChecks
-from swarm_agent.model.errors import MANAGER_NOT_READY, ClusterError, NoLeader, Unavailable, reason_of
+from swarm_agent.model.errors import (
+    MANAGER_NOT_READY,
+    ClusterError,
+    FailedPrecondition,
+    NoLeader,
+    Unavailable,
+    reason_of,
+)
 from swarm_agent.model.host.reboots import BOOT_WAIT
 from swarm_agent.model.network.addresses import DEFAULT_GOSSIP_PORT
 from swarm_agent.model.objects import Cluster, Node
@@ -286,6 +295,13 @@ class ManagerRole:
             self._leadership.clear()
 
     async def _start_leading(self, raft: RaftNode) -> None:
+        if levels.needs_migration(self.store.view()):
+            is_only_manager = len(raft.membership.members) == 1
+            try:
+                await self.store.update(partial(levels.migrate, is_only_manager=is_only_manager))
+            except FailedPrecondition as refusal:
+                self.on_fatal(refusal)  # so another manager takes over
+                return
         if self.follows_boot and not self._booting_until:
             self._booting_until = asyncio.get_running_loop().time() + BOOT_WAIT
         leader = Leader(

@@ -223,7 +223,7 @@ class Membership:
 
     def _welcome(self, message: Welcome) -> None:
         self.workload.welcome(message)
-        managers, level = message.managers or self.state.managers, message.level or self.state.level
+        managers, level = message.managers or self.state.managers, message.level
         if (managers, level) != (self.state.managers, self.state.level):
             self.node.save_state(managers=managers, level=level)
         self.welcomed.set()

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 
-from swarm_agent.model import levels
 from swarm_agent.model.objects import TaskStatus
 from swarm_agent.model.session import Assignments, FromNode, TaskStatusUpdate
 from swarm_agent.model.states import TaskState
@@ -67,8 +66,6 @@ class NodeNews:
 
     def take_reports(self, level: int) -> list[FromNode]:
         """The reports that changed since the last call. Those above the cluster's feature level wait for it."""
-        if level < levels.V0_5:  # an older leader would end the session
-            return []
         due = [it for kind, it in self._reports.items() if kind in self._unsent_reports and it.needs <= level]
         self._unsent_reports -= {type(report) for report in due}
         return due

@@ -45,6 +45,7 @@ from swarm_agent.model.session import (
 )
 from swarm_agent.rpc.management_client import REDIRECT, WEBSOCKET_ERRORS, RemoteError, call, open_websocket
 from swarm_agent.system.background import is_set_within, race
+from swarm_client.rules.levels import OLDEST, describe_too_old
 
 from .description import Describer
 from .local_node import LocalNode
@@ -93,6 +94,7 @@ class SessionClient:
         self._level = 0  # of the cluster, from the last Welcome
         self.connected = asyncio.Event()  # set from the first Welcome of a session to its end
         self.unwanted = asyncio.Event()  # set when this node learns that it was removed, until the next Welcome
+        self.refusal = ""  # why this agent does not work for the leader
         self._last_error = ""
 
     def also_try(self, addresses: list[str]) -> None:
@@ -201,6 +203,9 @@ class SessionClient:
             self._receive(received, self._node.state.reach(address))
 
     def _welcome(self, message: Welcome) -> None:
+        self.refusal = describe_too_old(message.level) if message.level < OLDEST else ""
+        if self.refusal:
+            raise Forbidden(self.refusal)
         if (self._interval, self._level) != (message.heartbeat, message.level):
             self._interval, self._level = message.heartbeat, message.level
             self._news.pending.set()

@@ -371,7 +371,7 @@ class Frame:
 
     def _successor(self) -> str:
         """After a reload, the old process gets no more changes. So it passes its remaining requests to the new one,
-        which routes and guards them. The old process may be of release 0.5."""
+        which routes and guards them."""
         address = self.site.inner("successor.sock")
         backend = _section(
             "backend successor from common",
@@ -380,9 +380,6 @@ class Frame:
             "http-request set-var(req.encrypted,ifnotset) ssl_fc",
             "http-request set-header X-Forwarded-Local %[var(req.local)],%[var(req.encrypted)],%[var(txn.start)]",
             "http-request set-log-level info if { var(txn.route) -m found }",  # the successor reports a failure
-            # For a successor of release 0.5, to which a host can go back.
-            "http-request set-header X-Forwarded-Route %[var(txn.host)]%[path]/",
-            "http-request set-header X-Forwarded-Wildcard *.%[var(txn.host),field(2,.,0)]%[path]/",
             "use-server upgrades if { req.hdr(upgrade) -m found }",
             f"server successor {address} proto h2 max-reuse 0",
             f"server upgrades {address} weight 0",
@@ -394,7 +391,7 @@ class Frame:
             "http-request set-var(req.local) req.hdr_ip(x-forwarded-local,1)",
             "http-request set-var(req.encrypted) req.hdr(x-forwarded-local,2)",
             "http-request set-var(txn.start) req.hdr(x-forwarded-local,3),add(0)",  # hdr_val has only 32 bits
-            "http-request del-header '^x-forwarded-(local|route|wildcard)$' -m reg",
+            "http-request del-header '^x-forwarded-(local|route|wildcard)$' -m reg",  # release 0.10 sends all three
             *self._report_requests(has_access_log=False),
             *self._routing("var(req.local) -m ip"),
         )

@@ -165,10 +165,6 @@ async def request_readmission(remotes: list[str], token: str, expired: NodeCerti
     leader = LeaderClient(lambda: context, lambda: remotes)
     try:
         return await leader.certify("/v1/readmit", request, expired.root, LEADER_TIMEOUT)
-    except RemoteError as refusal:
-        if refusal.status != 404:
-            raise
-        raise BadRequest("the manager's agent is too old to replace an expired certificate; upgrade it") from None
     except Unreachable as error:
         raise Unavailable(
             f"no manager of this node's cluster accepts a connection: {error}. Check that the managers are active, "

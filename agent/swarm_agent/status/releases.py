@@ -8,9 +8,7 @@ from collections.abc import Iterable, Iterator
 from msgspec.structs import replace
 
 from swarm_agent.manager import history
-from swarm_agent.manager.control import levels
 from swarm_agent.manager.leftovers import list_changed_services
-from swarm_agent.model.levels import V0_9
 from swarm_agent.model.objects import Config, Service
 from swarm_agent.model.service.depends_on import STACK
 from swarm_agent.model.service.extensions import follows_compose
@@ -37,7 +35,7 @@ def is_locked(view: Reader, stack: str, now: int) -> bool:
 def find_problems(view: Reader, newest: Iterable[DeploymentRow], now: int) -> Iterator[Problem]:
     """Yield a problem for each Compose project that a failed or interrupted deployment has not left as it was."""
     for row in (it for it in newest if it.result not in history.RESTORABLE or ONLY in it.commit):
-        if levels.current(view) < V0_9 or is_locked(view, row.stack, now):
+        if is_locked(view, row.stack, now):
             continue
         found = _describe_failures(view, history.list_releases(view, row.stack))
         if found and history.services_of(view, row.stack):

@@ -6,7 +6,6 @@ from collections.abc import Iterable
 
 from msgspec.structs import asdict
 
-from swarm_agent.manager.ends.records import is_recording
 from swarm_agent.manager.ends.timeline import build_timeline
 from swarm_agent.manager.explain import ClusterFacts, state_of, why_made
 from swarm_agent.manager.job_runs import list_runs
@@ -32,7 +31,7 @@ def service_page(
     """Build the page. `why`: the service's explanation. `redact`: hide the values in its compose file."""
     slots = facts.of_service(service.id)
     timeline = build_timeline(view, service.spec.name, stack_in(service.spec.labels), now)
-    job = list_runs(view, service, now) if is_recording(view) and not is_run(service) else JobRuns()
+    job = JobRuns() if is_run(service) else list_runs(view, service, now)
     return ServicePage(
         id=service.id,
         name=service.spec.name,

@@ -144,7 +144,7 @@ class UsageCollector:
         return self._find(UsageSubject(SubjectKind.VOLUME, stack, name)) if is_wanted else None
 
     def _add_host(self, view: Reader, node: Node, measured: Measured) -> None:
-        name, usage = node.display_name, measured.get(node.id, "it runs a release before 0.10; see `swarm upgrade`")
+        name, usage = node.display_name, measured[node.id]
         host = self._find(UsageSubject(SubjectKind.HOST), node)
         if host is not None:
             host.limit = node.description.resources.memory_bytes

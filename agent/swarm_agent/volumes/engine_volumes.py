@@ -58,7 +58,6 @@ class VolumeUser(msgspec.Struct, frozen=True, rename="pascal"):
     state: str = ""
     labels: dict[str, str] | None = None
     mounts: list[_MountPoint] | None = None
-    command: str | None = None
 
     @property
     def name(self) -> str:

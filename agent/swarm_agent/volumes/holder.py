@@ -44,8 +44,7 @@ class HolderContainer:
             listed = await self._engine.get(list[VolumeUser], "/containers/json", query)
             present = [it for it in listed if it.is_holder]
             names = set(choose({name for it in present for name in it.volumes}))
-            sound = (it for it in present if it.runs and not delays_shutdown(it.command))
-            fitting = next((it for it in sound if it.volumes == names), None)
+            fitting = next((it for it in present if it.runs and it.volumes == names), None)
             if names and fitting is None:
                 borrowed = await asyncio.to_thread(RESERVE.borrow_portion)
                 try:
@@ -94,11 +93,6 @@ def _container(names: set[str]) -> dict[str, Any]:
         for name in sorted(names)
     ]
     return sleeper(IMAGE, {HOLDER_LABEL: "true"}, volumes)
-
-
-def delays_shutdown(command: str | None) -> bool:
-    """Whether the `sleeper` that the engine lists with this command is one of an agent before 0.7."""
-    return TRAP not in (command or "")
 
 
 def _program(name: str) -> str:

@@ -27,7 +27,7 @@ from swarm_agent.model.volume.project_folders import CONTENT, CONTENT_ROOT, MAX_
 from swarm_agent.system.engine import EngineRefusal
 from swarm_agent.volumes.engine_volumes import EngineVolumes
 from swarm_agent.volumes.errors import VolumeError
-from swarm_agent.volumes.holder import delays_shutdown, sleeper
+from swarm_agent.volumes.holder import sleeper
 
 from . import content_listings, content_writes
 from .engine_calls import Engine
@@ -182,16 +182,11 @@ class ContentCopies:
             for holder in (it for it in holders if (it.labels or {})[HOLDS] not in needed):
                 await self._engine.remove(holder.id)
 
-    async def renew_holders(self) -> None:
-        """Replace the holders that an agent before 0.7 has left, and remove the containers that a crash has left
-        while api/folder_base.py read listings. They would keep their images on the disk."""
+    async def remove_readers(self) -> None:
+        """Remove the containers that a crash has left while api/folder_base.py read listings. They would keep their
+        images on the disk."""
         for reader in await self._engine.list_containers([f"{COPY_OF}={content_listings.LISTINGS}"]):
             await self._engine.remove(reader.id)
-        async with self._holding:
-            for holder in await self._engine.list_containers([HOLDS]):
-                if delays_shutdown(holder.command):
-                    await self._engine.remove(holder.id)
-                    await self._start_holder((holder.labels or {})[HOLDS], holder.image)
 
     async def hold_if_present(self, source: str) -> None:
         if image := await self._present(image_reference(source)):

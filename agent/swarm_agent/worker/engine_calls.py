@@ -140,7 +140,6 @@ class ListedContainer(_Reply, frozen=True):
     id: str
     labels: dict[str, str] | None = None
     image: str = ""
-    command: str | None = None
     names: list[str] | None = None
 
 

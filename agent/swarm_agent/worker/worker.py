@@ -148,7 +148,7 @@ class Worker:
         spawn(self._loops, self._save_loop(), "worker state file")
         spawn(self._loops, self._follow(), "engine events")
         spawn(self._loops, self._watch_writes(), "writes to content")
-        spawn(self._loops, self._renew_holders(), "holders of content")
+        spawn(self._loops, self._remove_readers(), "readers of content")
         if not self.engine_is_late:
             await is_set_within(self._first_inspection, START_SECONDS)
 
@@ -297,12 +297,12 @@ class Worker:
         """A task of this host."""
         return runner.task if (runner := self._runners.get(task_id)) is not None else None
 
-    async def _renew_holders(self) -> None:
+    async def _remove_readers(self) -> None:
         await self._host.up.wait()
         try:
-            await self.contents.renew_holders()
+            await self.contents.remove_readers()
         except EngineError as error:
-            log.warning("cannot replace the containers that hold the projects' files: %s", error)
+            log.warning("cannot remove the containers that read the projects' files: %s", error)
 
     async def _watch_writes(self) -> None:
         spent = 0.0

@@ -12,6 +12,7 @@ from pathlib import Path
 
 import msgspec
 import pytest
+from msgspec.structs import replace
 
 from swarm_agent.identity.keys import NodeKeys, load_certificate
 from swarm_agent.identity.state import FORMAT, StateError, StateFolder
@@ -19,8 +20,8 @@ from swarm_agent.logs.host import HostLogs
 from swarm_agent.manager.control import levels
 from swarm_agent.model.base import encode, encode_stored
 from swarm_agent.model.kinds import BY_NAME, KINDS
-from swarm_agent.model.levels import CURRENT, V0_5, V0_7, V0_8, V0_10
-from swarm_agent.model.objects import Cluster, Config, Node, Secret, Service
+from swarm_agent.model.levels import CURRENT
+from swarm_agent.model.objects import Cluster, Config, FeatureLevel, Node, Secret, Service
 from swarm_agent.model.requests import RestoreRequest
 from swarm_agent.model.routing.route_messages import RouteTable
 from swarm_agent.model.session import Welcome
@@ -41,6 +42,7 @@ from swarm_agent.volumes.store import VolumeStore
 from swarm_agent.worker.data_notes import DataNotes, DataPlace
 from swarm_agent.worker.statefile import StateFile
 from swarm_agent.worker.worker import STATE_FILE
+from swarm_client.rules.levels import OLDEST
 from tests.support.waiting import until
 from tests.unit.node.test_backup import Nowhere
 from tests.unit.ports import free_port
@@ -56,6 +58,7 @@ LEVELS = {
     "8e5018ff": 7,
     "905a88bf": 8,
 }
+V0_5, V0_7, V0_8, V0_10 = 3, 5, 6, 8
 WITH_VOLUMES = [name for name, level in LEVELS.items() if level >= V0_5]
 SINCE_0_10 = [name for name, level in LEVELS.items() if level >= V0_10]
 FIRST_KINDS = {"cluster", "node", "service", "task", "network", "secret", "config"}
@@ -80,8 +83,8 @@ class Release:
     def folder(self, role):
         return StateFolder(self.unpacked(role))
 
-    def unpacked(self, name):
-        root = self._scratch / name
+    def unpacked(self, name, to=""):
+        root = self._scratch / (to or name)
         with tarfile.open(DATA / self.name / f"{name}.tar.gz") as tar:
             for member in filter(tarfile.TarInfo.isfile, tar):
                 (root / member.name).parent.mkdir(parents=True, exist_ok=True)
@@ -124,7 +127,7 @@ def test_a_backup_has_all_objects_with_all_fields(release):
     view = state_backup.load(release.backup, release.secret).view
     assert stored(view).keys() == release.objects.keys()
     assert lost(release.objects, stored(view)) == []
-    assert levels.current(view) == LEVELS[release.name]
+    assert [it.level for it in view.all(FeatureLevel)] == [LEVELS[release.name]] * (LEVELS[release.name] >= V0_5)
     assert view.cluster().blacklisted and bool(view.cluster().page_tokens) == (LEVELS[release.name] > 1)
 
 
@@ -235,9 +238,38 @@ def test_a_host_finds_the_names_that_it_withholds_from_compose(release):
     assert {it.volume: it.names for it in notes} == {"ledger": {}, "broker_data": {"broker-queue-1": "broker/queue"}}
 
 
-async def test_a_backup_is_restored_to_a_running_cluster(release, hosts):
+async def restore_backup(release, hosts):
     node = await hosts.make()
     await node.restore(RestoreRequest(path=str(release.backup), listen_addr=f"127.0.0.1:{free_port()}"), release.secret)
+    return node
+
+
+async def open_folder(release, hosts):
+    """Start an agent on the folder of the release's only manager, at a loopback address."""
+    folder, port = StateFolder(release.unpacked("manager", to="h1/state")), free_port()
+    addresses = {"listen": "127.0.0.1", "advertise": "127.0.0.1", "data_path": "127.0.0.1"}
+    folder.save(replace(folder.load(), listen_port=port, advertise_port=port, managers=[], **addresses))
+    node = await hosts.make()
+    await node.unlock(release.facts["unlock_key"])
+    return node
+
+
+@pytest.fixture(params=[restore_backup, open_folder])
+async def node(request, release, hosts):
+    node = await request.param(release, hosts)
+    await until(lambda: node.membership.welcomed.is_set())
+    return node
+
+
+async def test_an_old_cluster_gets_the_oldest_supported_level_and_signs_its_rows(node, release):
+    view = await node.manager().store.read()
+    assert levels.current(view) == node.membership.state.level == OLDEST  # the absent worker holds it there
+    assert view.cluster().row_key and view.cluster().rows_signed
+    [recorded] = [one for (kind, _id), one in release.objects.items() if kind == "cluster"]
+    assert view.cluster().row_key == (recorded.get("_RowKey") or view.cluster().row_key)
+
+
+async def test_an_old_cluster_runs_with_its_objects(node, release):
     now = stored(await node.manager().store.read())
     for (kind, id_), old in release.objects.items():
         if BY_NAME[kind] in (Cluster, Service, Secret, Config):

@@ -14,7 +14,7 @@ from .rows import PathKind, PathRow
 from .watch import PathKey
 
 SMALL = 64  # bytes of a small probe
-MODEST = 1200  # the full size towards an older agent, whose MTU is unknown
+MODEST = 1200  # the full size towards a host that has not announced its MTU yet
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,6 +1,6 @@
 """Sends the probes and collects what has arrived. Nothing here blocks, and no arrival wakes the agent.
 
-The peer's kernel answers each probe, so a slow, stopped or older agent there makes no difference.
+The peer's kernel answers each probe, so a slow or stopped agent there makes no difference.
 
     the mesh    a padded ARP probe (RFC 5227) for the address that each host has on that link. iptables does not see
                 ARP, and without a sender address it leaves no neighbour entry. The answer is small.

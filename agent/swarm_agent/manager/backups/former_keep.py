@@ -4,9 +4,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from swarm_agent.manager.control import levels
 from swarm_agent.model.backup.backups import BackupPlan, BackupState, FormerKeep
-from swarm_agent.model.levels import V0_8
 from swarm_agent.model.times import seconds_between
 from swarm_agent.store.tx import Tx
 from swarm_client.rules.keep_rules import GRACE_DAYS, is_lowered, merge_keep
@@ -21,7 +19,7 @@ def get_effective_plan(state: BackupState) -> BackupPlan:
 
 def remember_rules(tx: Tx, before: BackupState, state: BackupState) -> BackupState:
     """Return the state with the rules of `before` if its plan has lowered them."""
-    if not is_lowered(before.plan.keep, state.plan.keep) or levels.current(tx) < V0_8:
+    if not is_lowered(before.plan.keep, state.plan.keep):
         return state
     return replace(state, former_keep=FormerKeep(keep=get_effective_plan(before).keep, lowered_at=tx.now))
 

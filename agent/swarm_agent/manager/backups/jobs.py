@@ -7,7 +7,6 @@ import random
 from msgspec.structs import replace
 
 from swarm_agent.manager.control import backup_plans as plans
-from swarm_agent.manager.control import levels
 from swarm_agent.manager.predicates import is_live, is_running, node_is_lost
 from swarm_agent.manager.volumes import records, starts
 from swarm_agent.model.backup import restoring
@@ -25,7 +24,6 @@ from swarm_agent.model.backup.backups import (
 )
 from swarm_agent.model.errors import Conflict, refusing
 from swarm_agent.model.ids import new_id
-from swarm_agent.model.levels import V0_7, V0_8
 from swarm_agent.model.objects import Cluster, Node, Task
 from swarm_agent.model.times import SECOND, parse_rfc3339, rfc3339, seconds_between
 from swarm_agent.model.volume.volumes import Volume, VolumeState
@@ -82,10 +80,10 @@ def begin_job(tx: Tx, volume: Volume, job: Job) -> None:
         state = end_job(state, tx.now, f"{host} is down")
     with refusing(f"cannot open the backups of volume {volume.name}: ", Conflict):
         plans.access(tx, places.find_plan(state, job.repository), volume.name)
-    if job.action is JobAction.BACKUP and levels.current(tx) >= V0_7:
+    if job.action is JobAction.BACKUP:
         # The host cannot list the backups that stayed on a former owner's disk.
         job = replace(job, number=compute_next_number(state))
-    if job.action is JobAction.BACKUP and state.id == STATE and levels.current(tx) >= V0_8:
+    if job.action is JobAction.BACKUP and state.id == STATE:
         state = replace(state, changes=digest_changes(tx))
     if job.offsite or (job.snapshot is not None and job.snapshot.offsite):
         offsite.require_setting(tx)
@@ -121,11 +119,10 @@ def start_backup(
     job = Job(
         id=new_id(rng), action=JobAction.BACKUP, node_id=volume.node_id, started_at=tx.now, container_id=container
     )
-    if levels.current(tx) >= V0_8:
-        job = replace(job, cause=cause, expire_now=expire_now, hold=hold)
-        for member in group:
-            state, others = require_state(tx, member), [it.id for it in group if it.id != member.id]
-            tx.update(replace(state, saved_with=others, former_keep=None if expire_now else state.former_keep))
+    job = replace(job, cause=cause, expire_now=expire_now, hold=hold)
+    for member in group:
+        state, others = require_state(tx, member), [it.id for it in group if it.id != member.id]
+        tx.update(replace(state, saved_with=others, former_keep=None if expire_now else state.former_keep))
     for member in group:
         # A repository that has held backups and is gone, as after a failed mount, must not be replaced silently.
         may_create = init or places.may_be_missing(require_state(tx, member), volume.hostname)

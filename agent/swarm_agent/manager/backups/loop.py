@@ -8,7 +8,7 @@ import random
 from functools import partial
 
 from swarm_agent.manager.control import backup_plans as plans
-from swarm_agent.manager.control import default_plans, levels
+from swarm_agent.manager.control import default_plans
 from swarm_agent.manager.feeds import HostReports
 from swarm_agent.manager.reconcile.key_loop import Clock
 from swarm_agent.manager.reconcile.single_loop import SingleLoop
@@ -18,7 +18,6 @@ from swarm_agent.model.backup.backups import STATE, BackupState, Job
 from swarm_agent.model.backup.default_backups import DefaultBackups
 from swarm_agent.model.backup.offsite import Offsite
 from swarm_agent.model.errors import Conflict, NotFound
-from swarm_agent.model.levels import V0_7
 from swarm_agent.model.objects import Secret, Service
 from swarm_agent.model.times import SECOND, rfc3339
 from swarm_agent.model.volume.volume_labels import local_mounts
@@ -97,9 +96,9 @@ class BackupLoop(SingleLoop):
             return None
         if known is None:
             return tx.create(state)
-        if state.plan.repository != known.plan.repository and levels.current(tx) >= V0_7 and volume_id != STATE:
+        if state.plan.repository != known.plan.repository and volume_id != STATE:
             state = places.track_repository_change(known, state)
-        if state.plan != known.plan and levels.current(tx) >= V0_7 and volume_id != STATE:
+        if state.plan != known.plan and volume_id != STATE:
             state = passwords.track_password_change(known, state)
         state = former_keep.remember_rules(tx, known, state)
         progress = self._find_progress(state.job)

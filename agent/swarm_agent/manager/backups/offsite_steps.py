@@ -138,7 +138,7 @@ def can_open(view: Reader, state: BackupState, volume: Volume) -> bool:
 
 def _finish_job(view: Reader, state: BackupState, result: PartResult, error: str, now: str) -> OffsiteCopy:
     copy = get_copy(state)
-    copy = replace(steps.record_offsite_list(view, copy, result), job=None, round=copy.job_round, ended_at=now)
+    copy = replace(steps.record_offsite_list(copy, result), job=None, round=copy.job_round, ended_at=now)
     is_unchanged = state.last is not None and state.last.id == copy.job_wants
     if not error and is_unchanged and offsite.is_behind(replace(state, offsite=copy)):
         error = "no running host has the last backup; make a new one"

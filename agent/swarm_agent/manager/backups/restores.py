@@ -7,7 +7,6 @@ import random
 
 from msgspec.structs import replace
 
-from swarm_agent.manager.control import levels
 from swarm_agent.manager.predicates import accepts_tasks, node_is_lost
 from swarm_agent.manager.volumes import records
 from swarm_agent.model.backup.backup_api import Started, VolumeRestoreRequest
@@ -15,7 +14,6 @@ from swarm_agent.model.backup.backups import BackupState, Job, JobAction, Snapsh
 from swarm_agent.model.errors import BadRequest, Conflict, NotFound
 from swarm_agent.model.host.disks import disk_is_full, rate_shortage
 from swarm_agent.model.ids import new_id
-from swarm_agent.model.levels import V0_7, V0_8
 from swarm_agent.model.objects import Node
 from swarm_agent.model.service.depends_on import STACK
 from swarm_agent.model.times import parse_rfc3339
@@ -79,9 +77,8 @@ def commit_restore(tx: Tx, state: BackupState, volume: Volume, job: Job, rng: ra
     new = records.replace_data(tx, job.to or volume.name, job.node_id, DataOrigin.RESTORE, job.id, rng=rng)
     if job.for_preview:
         tx.update(replace(new, labels={STACK: read_stack(job.to)}))
-    if job.snapshot is not None and not job.to and levels.current(tx) >= V0_7:
-        state = replace(state, restored_from=job.snapshot.job)
-        state = replace(state, restored_generation=new.generation) if levels.current(tx) >= V0_8 else state
+    if job.snapshot is not None and not job.to:
+        state = replace(state, restored_from=job.snapshot.job, restored_generation=new.generation)
     step = f"creating volume {job.to}" if job.to else "replacing the data"
     return replace(state, job=replace(job, committed=True, generation=new.generation, step=step))
 

@@ -11,7 +11,6 @@ from collections.abc import Iterator
 
 from msgspec.structs import replace
 
-from swarm_agent.manager.control import levels
 from swarm_agent.manager.predicates import node_is_lost
 from swarm_agent.manager.volumes import records
 from swarm_agent.model.backup.backup_api import Started
@@ -29,7 +28,6 @@ from swarm_agent.model.backup.backups import (
 )
 from swarm_agent.model.errors import Conflict
 from swarm_agent.model.ids import new_id
-from swarm_agent.model.levels import V0_7
 from swarm_agent.model.objects import Node
 from swarm_agent.model.volume.volumes import Volume
 from swarm_agent.store.tx import Tx
@@ -39,11 +37,6 @@ from . import findings, jobs, offsite, sets
 
 MAX_OF_FOLDER = 20
 """Backups in a folder's answer among which a complete set is looked for. Every host answers for a shared folder."""
-
-
-def is_needed(view: Reader, volume: Volume) -> bool:
-    """Return whether a listing of the volume's backups is a search."""
-    return levels.current(view) >= V0_7 and records.data_is_lost(view, volume)
 
 
 def is_running(state: BackupState) -> bool:

@@ -25,7 +25,7 @@ def describe_missing_images(view: Reader, volume: Volume) -> list[str]:
 def find_unstarted_service(view: Reader, volume: Volume) -> Unstarted | None:
     """Return why a service of the volume has not started, according to its tasks, or None.
 
-    This also covers a tag that a registry has deleted, and clusters below level 4."""
+    This also covers a tag that a registry has deleted."""
     for service in records.services_of(view, volume.name):
         tasks = [it for it in view.find(Task, volume=volume.name) if it.service_id == service.id]
         tasks.sort(key=lambda it: it.created_at)

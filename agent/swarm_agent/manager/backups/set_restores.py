@@ -11,12 +11,10 @@ from functools import partial
 
 from msgspec.structs import replace
 
-from swarm_agent.manager.control import levels
 from swarm_agent.manager.volumes import records
 from swarm_agent.model.backup.backup_api import Started, VolumeRestoreRequest
 from swarm_agent.model.backup.backups import BackupState, Job, Snapshot
 from swarm_agent.model.errors import BadRequest, Conflict
-from swarm_agent.model.levels import V0_8
 from swarm_agent.model.volume.volumes import Volume
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
@@ -96,7 +94,6 @@ def _advise_rest(view: Reader, volume: Volume, snapshot: Snapshot) -> list[str]:
 def _start_partners(
     tx: Tx, volume: Volume, started: Started, request: VolumeRestoreRequest, rng: random.Random
 ) -> Started:
-    levels.require(tx, V0_8, "a restore of several volumes together")
     assert started.snapshot is not None
     others, members = [], [(volume, started.job)]
     for state, partner in sets.list_partners(tx, volume):

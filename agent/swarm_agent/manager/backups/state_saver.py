@@ -4,13 +4,11 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from swarm_agent.manager.control import levels
 from swarm_agent.manager.reconcile.key_loop import Clock
 from swarm_agent.manager.reconcile.single_loop import SingleLoop
 from swarm_agent.model.backup import restoring
 from swarm_agent.model.backup.backups import STATE, BackupState
-from swarm_agent.model.levels import V0_8
-from swarm_agent.model.objects import Cluster, FeatureLevel
+from swarm_agent.model.objects import Cluster
 from swarm_agent.model.times import SECOND
 from swarm_agent.store.store import Store
 from swarm_agent.store.tx import Tx
@@ -41,7 +39,7 @@ class StateSaver(SingleLoop):
         if change.kind in state_changes.KINDS:
             is_on = self._store.view().get(BackupState, STATE) is not None
             return is_on and read_revision(change.old) != read_revision(change.new)
-        return change.kind is FeatureLevel or (change.kind is BackupState and (change.new or change.old).id == STATE)
+        return change.kind is BackupState and (change.new or change.old).id == STATE
 
     async def reconcile(self) -> None:
         unsaved, now = _find_unsaved_digest(self._store.view()), self._clock()
@@ -59,7 +57,7 @@ class StateSaver(SingleLoop):
 def _find_unsaved_digest(view: Reader) -> str:
     """Return the digest of the state if it needs a backup and can get one now; otherwise ""."""
     state = view.get(BackupState, STATE)
-    if state is None or not state.plan.schedule or levels.current(view) < V0_8:
+    if state is None or not state.plan.schedule:
         return ""
     is_restoring = any(restoring.LABEL in cluster.spec.labels for cluster in view.all(Cluster))
     if is_restoring or state.job is not None:  # the end of a running backup would clear the request

@@ -9,7 +9,6 @@ import re
 from msgspec.structs import replace
 
 from swarm_agent.manager.control import backup_plans as plans
-from swarm_agent.manager.control import levels
 from swarm_agent.manager.volumes import records
 from swarm_agent.model.backup.backup_messages import JobProgress, PartResult
 from swarm_agent.model.backup.backups import (
@@ -26,7 +25,6 @@ from swarm_agent.model.backup.backups import (
     Snapshot,
 )
 from swarm_agent.model.errors import ClusterError, Conflict
-from swarm_agent.model.levels import V0_6, V0_7, V0_8
 from swarm_agent.model.objects import Cluster, Node
 from swarm_agent.model.times import parse_rfc3339, rfc3339, seconds_between
 from swarm_agent.model.volume.volumes import Volume, VolumeState
@@ -150,24 +148,24 @@ def _finish_job(
     error = describe_error(tx, job, result)
     if job.action is JobAction.COPY:
         return jobs.end_job(state, tx.now, error or sanitize_text(result.copy_error))
-    if levels.current(tx) >= V0_7 and state.id != STATE and not search.is_asking(state, job):
+    if state.id != STATE and not search.is_asking(state, job):
         state = passwords.record_job_result(state, job, error)
-    listed = [checked for it in (result.snapshots or [])[:MAX_LISTED] if (checked := _sanitize_snapshot(tx, it))]
+    listed = [checked for it in (result.snapshots or [])[:MAX_LISTED] if (checked := _sanitize_snapshot(it))]
     if result.snapshots is not None and not error:
         answer = replace(result, copy_error=sanitize_text(result.copy_error))
         state = search.record_answer(tx, state, volume, job, listed, answer)
     if job.offsite and job.action is JobAction.LIST:
-        copy = record_offsite_list(tx, offsite.get_copy(state), result)
+        copy = record_offsite_list(offsite.get_copy(state), result)
         return jobs.end_job(replace(state, offsite=copy), tx.now, error)
     if state.plan.repository == CLUSTER and _ID.fullmatch(result.identity) and not job.repository:
         state = replace(state, identity=result.identity)
     if result.snapshots is not None and not job.repository:
         state = _record_list(tx, state, listed, records.hostname(tx, job.node_id), on_host=result.on_host)
     if job.action is JobAction.BACKUP:
-        written = _sanitize_snapshot(tx, result.snapshot) if result.snapshot is not None else None
+        written = _sanitize_snapshot(result.snapshot) if result.snapshot is not None else None
         written = _add_hostname(state, written)
         state = jobs.end_job(state, tx.now, error or ("" if written else "the host reported no backup"), written)
-        state = _note_expired(tx, state, result) if job.cause is BackupCause.MANUAL else state
+        state = _note_expired(state, result) if job.cause is BackupCause.MANUAL else state
         is_alone = state.plan.repository == CLUSTER and not result.keeper and len(tx.all(Node)) > 1
         return _record_copy_failure(state, records.hostname(tx, job.node_id), result) if written and is_alone else state
     if job.action is JobAction.RESTORE and not error:
@@ -187,10 +185,10 @@ def describe_error(view: Reader, job: Job, result: PartResult) -> str:
     return f"on {host}: {error}; see swarm disk usage {host}" if _NO_ROOM.search(error) else error
 
 
-def _note_expired(view: Reader, state: BackupState, result: PartResult) -> BackupState:
+def _note_expired(state: BackupState, result: PartResult) -> BackupState:
     """Return the state whose last outcome names the backups that its job has deleted."""
     outcome, *earlier = state.outcomes
-    named = [checked for it in result.expired[:MAX_NAMED] if (checked := _sanitize_snapshot(view, it))]
+    named = [checked for it in result.expired[:MAX_NAMED] if (checked := _sanitize_snapshot(it))]
     count = min(max(result.expired_count, len(named)), 2**31)
     return replace(state, outcomes=[replace(outcome, expired=named, expired_count=count), *earlier])
 
@@ -204,16 +202,16 @@ def _record_copy_failure(state: BackupState, host: str, result: PartResult) -> B
 
 
 def _record_list(tx: Tx, state: BackupState, listed: list[Snapshot], host: str, *, on_host: bool) -> BackupState:
-    is_placed = state.plan.repository.startswith("/") and levels.current(tx) >= V0_6
+    is_placed = state.plan.repository.startswith("/")
     place = (host if on_host else "") if is_placed else None
     state = replace(state, snapshots=places.merge_lists(state.snapshots, listed, host, place), listed_at=tx.now)
     return replace(state, last=_add_hostname(state, state.last))
 
 
-def record_offsite_list(view: Reader, copy: OffsiteCopy, result: PartResult) -> OffsiteCopy:
+def record_offsite_list(copy: OffsiteCopy, result: PartResult) -> OffsiteCopy:
     if result.snapshots is None:
         return copy
-    checked = (_sanitize_snapshot(view, it) for it in result.snapshots[:MAX_LISTED])
+    checked = (_sanitize_snapshot(it) for it in result.snapshots[:MAX_LISTED])
     listed = [replace(it, offsite=True) for it in checked if it is not None]
     foreign_at = ""
     with contextlib.suppress(ValueError, OverflowError, OSError):
@@ -265,16 +263,14 @@ def sanitize_text(text: str) -> str:
     return "".join(letter if letter.isprintable() else " " for letter in text[:MAX_TEXT])
 
 
-def _sanitize_snapshot(view: Reader, snapshot: Snapshot) -> Snapshot | None:
+def _sanitize_snapshot(snapshot: Snapshot) -> Snapshot | None:
     """Return a host's snapshot as it may be stored, or None."""
     numbers = all(0 <= number < 2**62 for number in (snapshot.size, snapshot.generation, snapshot.number))
     if not (numbers and _ID.fullmatch(snapshot.id) and all(map(_TAG.fullmatch, (snapshot.series, snapshot.job)))):
         return None
-    number = snapshot.number if levels.current(view) >= V0_7 else 0
-    cause = snapshot.cause if levels.current(view) >= V0_8 else BackupCause.UNKNOWN
     try:
         time = rfc3339(parse_rfc3339(snapshot.time))
-        return replace(snapshot, hostname=None, offsite=False, repository="", number=number, time=time, cause=cause)
+        return replace(snapshot, hostname=None, offsite=False, repository="", time=time)
     except (ValueError, OverflowError, OSError):
         return None
 

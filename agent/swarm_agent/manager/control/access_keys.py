@@ -16,7 +16,6 @@ from swarm_agent.model import limits, times
 from swarm_agent.model.errors import BadRequest, Conflict, NotFound, refusing
 from swarm_agent.model.ids import new_id
 from swarm_agent.model.kinds import Kind
-from swarm_agent.model.levels import V0_7
 from swarm_agent.model.objects import Config, Network, Secret, Service
 from swarm_agent.model.service.depends_on import STACK
 from swarm_agent.model.service.runs import stack_in
@@ -40,7 +39,6 @@ def add(
 ) -> tuple[AccessKey | None, AccessKey]:
     """Returns the key that had this name, and the one that has it now. They are the same object if nothing changed.
     Raises BadRequest, Conflict, FailedPrecondition, InvalidArgument."""
-    levels.require(tx, V0_7, "an access key")
     wanted = _checked(request)
     before = tx.by_name(AccessKey, wanted.name)
     for entry in wanted.grant.allow:

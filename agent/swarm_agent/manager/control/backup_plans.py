@@ -18,7 +18,6 @@ from swarm_agent.model.backup.backup_messages import Access
 from swarm_agent.model.backup.backups import STATE, BackupPlan, BackupState
 from swarm_agent.model.backup.default_backups import DefaultBackups
 from swarm_agent.model.errors import InvalidArgument, concerning, refusing
-from swarm_agent.model.levels import V0_8
 from swarm_agent.model.objects import Secret, Service, Task
 from swarm_agent.model.service.depends_on import STACK
 from swarm_agent.model.service.extensions import COMPOSE
@@ -29,7 +28,7 @@ from swarm_agent.model.volume.volume_labels import local_mounts
 from swarm_agent.model.volume.volumes import Volume
 from swarm_agent.store.view import Reader
 
-from . import default_plans, levels
+from . import default_plans
 
 
 class Coverage(NamedTuple):
@@ -266,7 +265,6 @@ def _check_borrowed(view: Reader, spec: ServiceSpec, plan: BackupPlan, stored: S
 
 def _check_takeover(view: Reader, plan: BackupPlan, borrower: ServiceSpec, name: str) -> None:
     """Raise ValueError if the owner's labels would turn a borrower's working backups into failing ones."""
-    levels.require(view, V0_8, "taking over the backups of a borrowed volume")
     theirs = _plan(view, borrower)
     if theirs is None or theirs.repository != plan.repository:
         return

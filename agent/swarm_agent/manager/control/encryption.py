@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from swarm_agent.model.base import api_name
 from swarm_agent.model.errors import FailedPrecondition, InvalidArgument
-from swarm_agent.model.levels import V0_7, V0_11
+from swarm_agent.model.levels import V0_11
 from swarm_agent.model.network.addresses import DEFAULT_DATA_PATH_PORT
 from swarm_agent.model.network.encryption import LABEL, OFF, ON, can_encrypt, wants_encryption
 from swarm_agent.model.objects import Cluster, Node
@@ -117,7 +117,6 @@ def prepare_join(tx: Tx, joining: Node, lacking: str) -> None:
     cluster = tx.cluster()
     if cluster is None or wants_encryption(cluster.spec.labels) or not is_join_exposed(tx, joining):
         return
-    levels.require(tx, V0_7, "the encryption that a public host needs")
     reason = f"{lacking:.300}: {REMEDY}" if lacking else _refusal(tx.all(Node))
     if reason:
         raise FailedPrecondition(f"{_describe_need(tx, joining)}; {reason}. {_DECLINE}")

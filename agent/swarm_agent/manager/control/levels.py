@@ -1,8 +1,4 @@
-"""The cluster's feature level (model/levels.py): reads it, raises it, and refuses features above it.
-
-Releases before 0.5 know nothing of levels and must be able to run at theirs. So levels 1 and 2 are not stored: level 2
-is a cluster that has a key for signing rows. Higher levels are an object of a kind that those releases cannot read.
-"""
+"""The cluster's feature level (model/levels.py): reads it, raises it, and refuses features above it."""
 
 from __future__ import annotations
 
@@ -10,25 +6,29 @@ from msgspec.structs import replace
 
 from swarm_agent.model import levels
 from swarm_agent.model.errors import FailedPrecondition
-from swarm_agent.model.objects import FeatureLevel, Node
+from swarm_agent.model.objects import Cluster, FeatureLevel, Node
 from swarm_agent.pki.row_signatures import new_key
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
+from swarm_client.rules.levels import OLDEST, describe_too_old
 
 MAX_NAMES = 20  # hosts that a refusal names
 
 
+def read_stored(view: Reader) -> int:
+    """Return the level in the store. A state from before release 0.5 has none, which gives 0."""
+    stored = view.get(FeatureLevel, FeatureLevel.ID)
+    return stored.level if stored is not None else 0
+
+
 def current(view: Reader) -> int:
     """The cluster's level. No node below it has a session."""
-    if stored := view.get(FeatureLevel, FeatureLevel.ID):
-        return stored.level
-    cluster = view.cluster()
-    return levels.V0_4 if cluster is not None and cluster.row_key else levels.V0_3
+    return max(read_stored(view), OLDEST)
 
 
 def require(view: Reader, level: int, feature: str) -> None:
     """Raise FailedPrecondition, with the hosts to upgrade, unless the cluster has reached `level`. `feature` is the
-    message's subject, such as "a page token"."""
+    message's subject, such as "the login of previews"."""
     have = current(view)
     if have >= level:
         return
@@ -51,21 +51,32 @@ def _name(node: Node) -> str:
 
 def reachable(view: Reader) -> int:
     """The highest level that all nodes and this agent have. Nodes that are down count, because they may return."""
-    return min(levels.CURRENT, min((levels.of_node(node) for node in view.all(Node)), default=levels.V0_3))
+    return min(levels.CURRENT, min((levels.of_node(node) for node in view.all(Node)), default=OLDEST))
 
 
 def raise_to(tx: Tx, level: int) -> None:
     """Store a higher level. A lower one changes nothing."""
-    if level <= current(tx):
-        return
-    cluster = tx.cluster()
-    if cluster is not None and not cluster.row_key:
-        tx.update(replace(cluster, row_key=new_key()))
-    if level >= levels.V0_5:
-        if stored := tx.get(FeatureLevel, FeatureLevel.ID):
-            tx.update(replace(stored, level=level))
-        else:
-            tx.create(FeatureLevel(id=FeatureLevel.ID, level=level))
+    if (stored := tx.get(FeatureLevel, FeatureLevel.ID)) is None:
+        tx.create(FeatureLevel(id=FeatureLevel.ID, level=level))
+    elif level > stored.level:
+        tx.update(replace(stored, level=level))
+
+
+def needs_migration(view: Reader) -> bool:
+    """Return whether the state is from a backup or a folder of a release that is no longer supported."""
+    return read_stored(view) < OLDEST or not all(cluster.rows_signed for cluster in view.all(Cluster))
+
+
+def migrate(tx: Tx, *, is_only_manager: bool) -> None:
+    """Raise an old state to the oldest supported level, at which all gossip rows are signed.
+
+    Raises FailedPrecondition if there are other managers: their agents may be old, and would exit for good."""
+    if (level := read_stored(tx)) < OLDEST and not is_only_manager:
+        raise FailedPrecondition(describe_too_old(level))
+    raise_to(tx, OLDEST)
+    for cluster in tx.all(Cluster):
+        if not cluster.rows_signed:
+            tx.update(replace(cluster, row_key=cluster.row_key or new_key(), rows_signed=True))
 
 
 def of_nodes(view: Reader) -> list[levels.NodeLevel]:

@@ -7,7 +7,6 @@ from msgspec.structs import replace
 from swarm_agent.manager.allocator import ports
 from swarm_agent.model import limits
 from swarm_agent.model.errors import FailedPrecondition, refusing
-from swarm_agent.model.levels import V0_8
 from swarm_agent.model.objects import Service
 from swarm_agent.model.routing.http_labels import read_subnet
 from swarm_agent.model.routing.maintenance import (
@@ -25,7 +24,6 @@ from swarm_agent.store.view import Reader
 from swarm_client.rules.pages import check_page
 from swarm_client.rules.words import to_one_line
 
-from . import levels
 from .site_certificates import settings_of
 from .site_pages import check_page_count
 
@@ -34,7 +32,6 @@ _LONGEST_USER = 200  # characters
 
 def turn_on(tx: Tx, stack: str, request: MaintenanceRequest) -> MaintenanceStatus:
     """Store the request's settings in place of earlier ones. Raises InvalidArgument, FailedPrecondition."""
-    levels.require(tx, V0_8, "maintenance mode")
     with refusing():
         settings = _normalize_settings(request.settings)
         if settings.page:

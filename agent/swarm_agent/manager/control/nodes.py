@@ -44,7 +44,7 @@ def update_node(tx: Tx, term: str, version: int, spec: NodeSpec, *, can_remove: 
     limits.check_spec(spec, node.spec)
     labels.check_names(Place.NODE, spec.labels, node.spec.labels)
     labels.check_levels(tx, Place.NODE, spec.labels, node.spec.labels)
-    routes.check_node(tx, spec.labels, node.spec.labels)
+    routes.check_node(spec.labels, node.spec.labels)
     build_labels.check(spec.labels, node.spec.labels)
     if node.spec.role == "manager" and spec.role == "worker":
         managers = tx.find(Node, role="manager")

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from swarm_agent.model.errors import InvalidArgument, refusing
-from swarm_agent.model.levels import V0_6
 from swarm_agent.model.notification.notify_settings import (
     PREFIX,
     SECRET,
@@ -17,7 +16,6 @@ from swarm_agent.model.notification.notify_settings import (
 from swarm_agent.model.objects import Secret
 from swarm_agent.store.view import Reader
 
-from . import levels
 from .route_labels import secret_text
 
 
@@ -36,18 +34,14 @@ def _read(view: Reader, labels: Mapping[str, str]) -> tuple[NotifySettings, list
 
 
 def configured(view: Reader) -> tuple[NotifySettings, list[ReceiverAddress]]:
-    """Raises ValueError for labels that `swarm init` or an older leader stored unchecked."""
-    labels = _ours(view.cluster_labels())
-    if labels and levels.current(view) < V0_6:
-        raise ValueError(f"they need feature level {V0_6}; upgrade all hosts")
-    return _read(view, labels)
+    """Raises ValueError for labels that `swarm init` or an older release stored unchecked."""
+    return _read(view, _ours(view.cluster_labels()))
 
 
 def check_settings(view: Reader, labels: Mapping[str, str]) -> list[ReceiverAddress]:
     """Check the cluster's new labels. Returns the addresses if the settings change. Raises ClusterError."""
     if _ours(labels) in ({}, _ours(view.cluster_labels())):
         return []
-    levels.require(view, V0_6, "a notification")
     with refusing():
         return _read(view, labels)[1]
 

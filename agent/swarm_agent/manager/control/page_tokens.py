@@ -8,12 +8,10 @@ from msgspec.structs import replace
 
 from swarm_agent.model import limits, times
 from swarm_agent.model.errors import BadRequest, Conflict, NotFound
-from swarm_agent.model.levels import V0_4
 from swarm_agent.model.objects import Cluster, PageToken
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
 
-from . import levels
 from .cluster import get_cluster
 
 ROLES = ("view", "operate")
@@ -30,7 +28,6 @@ def valid(view: Reader, now: int) -> list[PageToken]:
 
 def create(tx: Tx, token: PageToken) -> None:
     """Add a token and drop expired ones. Raises BadRequest, Conflict, FailedPrecondition."""
-    levels.require(tx, V0_4, "a page token")
     now = times.parse_rfc3339(tx.now)
     if not _NAME.fullmatch(token.name):
         raise BadRequest(f"{token.name!r} is not a valid token name; use up to 64 letters, digits and _ . @ -")

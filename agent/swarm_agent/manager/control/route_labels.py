@@ -5,15 +5,12 @@ from __future__ import annotations
 import base64
 from collections.abc import Mapping
 
-from swarm_agent.model.levels import V0_5
 from swarm_agent.model.objects import Secret, Service
 from swarm_agent.model.routing.versions import select_route_labels
 from swarm_agent.model.service.depends_on import STACK
 from swarm_agent.model.specs import ServiceSpec
 from swarm_agent.store.tables import T
 from swarm_agent.store.view import Reader
-
-from . import levels
 
 
 def secret_text(secret: Secret) -> str:
@@ -32,10 +29,7 @@ def is_referenced(view: Reader, name: str) -> bool:
     return bool(view.find(Service, route_reference=name.lower()))
 
 
-def changes(view: Reader, labels: Mapping[str, str], stored: Mapping[str, str]) -> bool:
-    """Whether there are labels to check. Raises FailedPrecondition while some agents are too old for them."""
+def changes(labels: Mapping[str, str], stored: Mapping[str, str]) -> bool:
+    """Whether there are labels to check."""
     ours = select_route_labels(labels)
-    if not ours or ours == select_route_labels(stored):
-        return False
-    levels.require(view, V0_5, f"the label {min(ours):.100}")
-    return True
+    return bool(ours) and ours != select_route_labels(stored)

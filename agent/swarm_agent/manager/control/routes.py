@@ -13,7 +13,6 @@ from swarm_agent.manager.allocator import ports
 from swarm_agent.manager.predicates import mode_of
 from swarm_agent.model import limits
 from swarm_agent.model.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound, concerning, refusing
-from swarm_agent.model.levels import V0_5, V0_6, V0_8, V0_9
 from swarm_agent.model.network import predefined
 from swarm_agent.model.network.rows import HTTPS_PORT
 from swarm_agent.model.objects import Node, Secret, Service
@@ -39,7 +38,6 @@ from swarm_agent.model.times import parse_rfc3339
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
 
-from . import levels
 from .maintenance import list_reminders
 from .route_labels import changes, find_named, secret_text
 from .route_versions import find_served, rank_takeover
@@ -91,24 +89,18 @@ def list_served(view: Reader) -> dict[tuple[str, str], tuple[Service, routes.Dec
     """Return the route that gets the requests for each name and path, with its version of its service."""
     served = {service.id: find_served(view, service) for service in view.find(Service, routed="yes")}
     claims: dict[tuple[str, str], dict[str, routes.DeclaredRoute]] = {}
-    for service, wanted in _with_routing(service for service in served.values() if not is_too_new(view, service)):
-        for route in routes.fit_to_level(wanted, levels.current(view)).routes:
+    for service, wanted in _with_routing(served.values()):
+        for route in wanted.routes:
             for host in route.hosts:
                 claims.setdefault((host, route.path), {})[service.id] = route
     owners = {address: _choose_owner(view, [served[id_] for id_ in rivals]) for address, rivals in claims.items()}
     return {address: (owner, claims[address][owner.id]) for address, owner in owners.items()}
 
 
-def is_too_new(view: Reader, service: Service) -> bool:
-    """Whether some router could drop the service's rules. Releases before 0.5 stored any label."""
-    known = max(levels.current(view), V0_5)
-    return any(routes.level_of(*label) > known for label in service.spec.labels.items())
-
-
 def list_givers(view: Reader, spec: ServiceSpec) -> list[str]:
     """Return the value of `Service.takes_routes_from` for a spec that may share routes."""
     wanted, givers = routes.routing(spec.labels), set[str]()
-    for host, path in wanted.claims if wanted is not None and levels.current(view) >= V0_9 else ():
+    for host, path in wanted.claims if wanted is not None else ():
         rivals = _select_claiming(view.find(Service, http_host=host), host, path)
         givers.update(rival.id for rival in rivals if rival.spec.name != spec.name)
     return sorted(givers)
@@ -193,7 +185,6 @@ def _bypasses(spec: ServiceSpec, wanted: Routing) -> list[PortConfig]:
 
 def guard_warnings(view: Reader, spec: ServiceSpec, wanted: Routing) -> list[str]:
     """The ports, names, routes and settings that lead around a guard, and the routes that another's guard closes."""
-    wanted = routes.fit_to_level(wanted, levels.current(view))
     by_port = [
         f"service {spec.name} also publishes its port {port.target_port}, where the guards of its routes do not apply"
         for port in _bypasses(spec, wanted)
@@ -213,18 +204,6 @@ def guard_warnings(view: Reader, spec: ServiceSpec, wanted: Routing) -> list[str
     return by_port + by_name + by_path + by_prefix + ([trust] if trust else [])
 
 
-def _announce_outer_prefixes(view: Reader, spec: ServiceSpec, wanted: Routing) -> list[str]:
-    """Name the routes whose tasks will get other paths when the cluster's level rises."""
-    if levels.current(view) >= V0_8:
-        return []
-    return [
-        f"service {spec.name}: {route.hosts[0]}{route.path} passes the whole path to the tasks until all hosts are "
-        f"upgraded, and then strips {route.stripped_prefix}; to keep the whole path, set its strip_path to false"
-        for route in wanted.routes
-        if route.rules.outer_prefix
-    ]
-
-
 def warnings(view: Reader, spec: ServiceSpec) -> list[str]:
     """What the client that declares this service should be told."""
     found = list_reminders(view, spec)
@@ -239,7 +218,7 @@ def warnings(view: Reader, spec: ServiceSpec) -> list[str]:
             "a check needs a name that has a route, or no name and a balancer in trusted_proxies"
         )
     if (wanted := routes.routing(spec.labels)) is not None:
-        found += guard_warnings(view, spec, wanted) + _announce_outer_prefixes(view, spec, wanted)
+        found += guard_warnings(view, spec, wanted)
         if not view.find(Node, router="yes"):
             found.append(f"{wanted.hosts[0]} is not served, because {NO_ROUTER}")
     return found
@@ -254,10 +233,9 @@ def check_service(tx: Tx, spec: ServiceSpec, stored: Service | None = None, *, s
 
     With `shares_routes`, it may claim a route that another service of its stack still has. So a deployment can move a
     route without a gap."""
-    changed = changes(tx, spec.labels, stored.spec.labels if stored is not None else {})
+    changed = changes(spec.labels, stored.spec.labels if stored is not None else {})
     with refusing():
         wanted = routes.read_routing(spec.labels) if changed else routes.routing(spec.labels)
-    _check_level(tx, spec, stored)
     if changed and routes.SEND_PROXY in spec.labels and HTTPS_PORT not in _router_numbers(spec):
         raise InvalidArgument(f"label {routes.SEND_PROXY} has no effect unless the service publishes port 443")
     if wanted is None:
@@ -281,12 +259,6 @@ def _router_numbers(spec: ServiceSpec) -> set[int]:
 
 def _users_secrets(wanted: Routing) -> list[str]:
     return sorted({route.rules.basic_auth for route in wanted.routes} - {""})
-
-
-def _check_level(view: Reader, spec: ServiceSpec, stored: Service | None) -> None:
-    for port in _shared_ports(view, spec):
-        if stored is None or port not in _shared_ports(view, stored.spec):
-            levels.require(view, V0_6, f"sharing port {port.published_port} with the routers")
 
 
 def _check_way_around(spec: ServiceSpec, wanted: Routing) -> None:
@@ -347,9 +319,9 @@ def _check_room(view: Reader, wanted: Routing, stored: Service | None) -> None:
         raise InvalidArgument(f"label {routes.HOST}: {limits.refusal(limits.ROUTES, total)}")
 
 
-def check_node(view: Reader, labels: Mapping[str, str], stored: Mapping[str, str]) -> None:
-    """Check a node's new labels. Raises InvalidArgument, FailedPrecondition."""
-    if changes(view, labels, stored):
+def check_node(labels: Mapping[str, str], stored: Mapping[str, str]) -> None:
+    """Check a node's new labels. Raises InvalidArgument."""
+    if changes(labels, stored):
         with refusing():
             http_labels.parse(labels, routes.NODE_LABELS)
 

@@ -10,7 +10,6 @@ from msgspec.structs import replace
 from swarm_agent.manager.predicates import is_running
 from swarm_agent.model.errors import BadRequest, FailedPrecondition
 from swarm_agent.model.ids import new_id
-from swarm_agent.model.levels import V0_6
 from swarm_agent.model.objects import Service, Task
 from swarm_agent.model.service.depends_on import STACK
 from swarm_agent.model.service.extensions import DEPENDS_ON
@@ -31,7 +30,6 @@ from swarm_agent.model.volume import volume_labels, volumes
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
 
-from . import levels
 from .lookup import find
 from .services import create_service, require_manual_runs
 
@@ -40,7 +38,6 @@ _IDENTITY = re.compile(r"\{\{\s*\.(Service\.Name|Task\.Slot)\s*\}\}")
 
 def create(tx: Tx, request: RunRequest, rng: random.Random) -> tuple[Service, list[str]]:
     """The job, and what the user must know. Raises ClusterError."""
-    levels.require(tx, V0_6, "a run")
     service = find(tx, Service, request.service)
     require_manual_runs(service.spec)
     name, template = service.spec.name, _template(service, request)

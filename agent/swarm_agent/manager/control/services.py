@@ -19,7 +19,6 @@ from swarm_agent.manager.predicates import ACTIVE, PAUSED_STATES, UpdatePhase, i
 from swarm_agent.model import limits
 from swarm_agent.model.errors import BadRequest, FailedPrecondition, InvalidArgument, Unimplemented, concerning
 from swarm_agent.model.ids import new_id
-from swarm_agent.model.levels import V0_6, V0_7, V0_9
 from swarm_agent.model.network import predefined
 from swarm_agent.model.network.addresses import DEFAULT_GOSSIP_PORT
 from swarm_agent.model.objects import (
@@ -35,17 +34,15 @@ from swarm_agent.model.objects import (
     Version,
 )
 from swarm_agent.model.routing.answer_checks import begin_check
-from swarm_agent.model.service import tmpfs
 from swarm_agent.model.service.extensions import CRON, allows_manual_runs, bound_ports, publish_addresses
 from swarm_agent.model.specs import NetworkAttachmentConfig, ServiceSpec
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import parse_rfc3339
-from swarm_agent.model.volume.project_folders import content_mounts
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
 from swarm_client.rules.job_labels import MANUAL, keep_waiting
 
-from . import backup_plans, capacity, labels, levels, routes, service_spec, volume_defaults, volume_rules
+from . import backup_plans, capacity, labels, routes, service_spec, volume_defaults, volume_rules
 from .dependencies import check_dependencies
 from .lookup import candidates, find
 from .normalize import normalize_service
@@ -68,7 +65,6 @@ def create_service(
     labels.check_service_names(tx, spec)
     service_spec.validate(spec)
     previews.check_write(tx, Service(spec=spec))
-    _check_level(tx, spec)
     _check_networks(tx, spec)
     _check_ports(tx, spec, gossip_port)
     _check_references(tx, spec)
@@ -118,12 +114,11 @@ def update_service(
     spec = _resolve_networks(tx, spec)
     service = find(tx, Service, term)
     spec = volume_defaults.with_default(tx, normalize_service(spec, rng), service.spec)
-    spec = _keep_job_waiting(tx, spec, service.spec)
+    spec = _keep_job_waiting(spec, service.spec)
     limits.check_spec(spec, service.spec)
     labels.check_service_names(tx, spec)
     auth = registry_auth or _kept_auth(service, registry_auth_from)
     service_spec.validate(spec)
-    _check_level(tx, spec, service.spec)
     _check_networks(tx, spec)
     if _publishing(spec) != _publishing(service.spec):
         _check_ports(tx, spec, gossip_port, service.id)
@@ -137,7 +132,7 @@ def update_service(
         raise Unimplemented("renaming services is not supported")
     if rollback == "previous":
         changed = _rolled_back(service, tx.now)
-        changed = replace(changed, spec=_keep_job_waiting(tx, changed.spec, service.spec))
+        changed = replace(changed, spec=_keep_job_waiting(changed.spec, service.spec))
     else:
         if _is_forced(spec, service.spec):
             require_manual_runs(spec)
@@ -243,9 +238,9 @@ def _is_forced(spec: ServiceSpec, stored: ServiceSpec) -> bool:
     return spec.task_template.force_update != stored.task_template.force_update
 
 
-def _keep_job_waiting(tx: Tx, spec: ServiceSpec, stored: ServiceSpec) -> ServiceSpec:
+def _keep_job_waiting(spec: ServiceSpec, stored: ServiceSpec) -> ServiceSpec:
     """Only a forced update turns a scheduled job into one that runs at once."""
-    if not mode_of(spec).is_job or _is_forced(spec, stored) or levels.current(tx) < V0_9:
+    if not mode_of(spec).is_job or _is_forced(spec, stored):
         return spec
     return replace(spec, labels=keep_waiting(stored.labels, spec.labels))
 
@@ -323,15 +318,6 @@ def _check_networks(view: Reader, spec: ServiceSpec) -> None:
 
 def _publishing(spec: ServiceSpec) -> object:
     return spec.endpoint_spec, publish_addresses(spec.labels), bound_ports(spec.labels)
-
-
-def _check_level(view: Reader, spec: ServiceSpec, stored: ServiceSpec | None = None) -> None:
-    if content_mounts(spec.task_template):
-        levels.require(view, V0_6, "a mount of content")
-    had = tmpfs.beyond_swarm(stored.task_template) if stored is not None else set()
-    for option in sorted(tmpfs.beyond_swarm(spec.task_template) - had):
-        with concerning("Mounts"):
-            levels.require(view, V0_7, f"the tmpfs option {option:.100}")
 
 
 @concerning("Ports")

@@ -59,8 +59,8 @@ def check_certificate(tx: Tx, spec: ServiceSpec, wanted: Routing) -> None:
 
 
 def check_settings(view: Reader, labels: Mapping[str, str], stored: Mapping[str, str]) -> None:
-    """Check the cluster's new labels. Raises InvalidArgument, FailedPrecondition."""
-    if not changes(view, labels, stored):
+    """Check the cluster's new labels. Raises InvalidArgument."""
+    if not changes(labels, stored):
         return
     with refusing():
         settings = router_settings.settings(labels)

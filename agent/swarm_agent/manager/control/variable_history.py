@@ -10,13 +10,10 @@ from collections.abc import Collection, Mapping
 
 from msgspec.structs import replace
 
-from swarm_agent.model.levels import V0_8
 from swarm_agent.model.limits import KIB
 from swarm_agent.model.stack.variables import Variable, VariableRecord, VariableValue
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
-
-from . import levels
 
 VARIABLE_RECORDS = 10
 VARIABLE_BYTES = 256 * KIB  # two of the largest values
@@ -37,7 +34,7 @@ def plan_records(
     """Return a record for each variable whose value differs."""
     names = before.keys() ^ after.keys()
     names |= {name for name in before.keys() & after.keys() if before[name].data != after[name].data}
-    if not names or levels.current(view) < V0_8:
+    if not names:
         return []
     number = max((it.change for it in view.find(VariableRecord, stack=stack)), default=0) + 1
     common = VariableRecord(stack=stack, change=number, count=len(names), action="added", user=user)
@@ -113,7 +110,6 @@ def expire_removed_stacks(tx: Tx, spared_stack: str) -> None:
 
 def purge_values(tx: Tx, stack: str, names: Collection[str]) -> None:
     """Delete the earlier values of these variables. Who changed them and when stays. Raises FailedPrecondition."""
-    levels.require(tx, V0_8, "the history of variables")
     for record in list_records(tx, stack):
         if record.name in names and record.data is not None:
             tx.update(replace(record, data=None, files=[], purged=True))

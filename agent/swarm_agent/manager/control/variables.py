@@ -11,13 +11,12 @@ from swarm_agent.access import previews
 from swarm_agent.model import limits
 from swarm_agent.model.base import encode_stored
 from swarm_agent.model.errors import BadRequest
-from swarm_agent.model.levels import V0_7
 from swarm_agent.model.stack.variables import Variable, VariableChanges, VariableRecord, VariableValue
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
 from swarm_client.rules.words import to_one_line
 
-from . import levels, variable_history
+from . import variable_history
 
 _STACK = re.compile(r"[a-zA-Z0-9][\w-]{0,62}", re.ASCII)
 _LONGEST = 200  # characters of a name or a user
@@ -31,7 +30,6 @@ def of_stack(view: Reader, stack: str) -> list[Variable]:
 
 def change(tx: Tx, stack: str, request: VariableChanges) -> list[VariableRecord]:
     """Change the variables, and return the records for their history. Raises BadRequest, FailedPrecondition."""
-    levels.require(tx, V0_7, "a stored variable")
     if not _STACK.fullmatch(stack):
         raise BadRequest("a stack's name may have only up to 63 letters, digits, hyphens and underscores")
     if (shared := previews.locate_variables(tx, stack)) != stack:

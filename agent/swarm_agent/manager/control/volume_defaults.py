@@ -16,7 +16,7 @@ from msgspec.structs import replace
 from swarm_agent.access.ownership import Owners
 from swarm_agent.manager.predicates import mode_of, occupies_node
 from swarm_agent.model.errors import InvalidArgument, concerning
-from swarm_agent.model.levels import V0_5, V0_11
+from swarm_agent.model.levels import V0_11
 from swarm_agent.model.objects import Task
 from swarm_agent.model.service.extensions import follows_compose
 from swarm_agent.model.service.runs import RUN_OF, stack_in
@@ -44,7 +44,7 @@ from . import levels
 def is_default_on(view: Reader) -> bool:
     """Return whether the cluster manages volumes without being asked."""
     setting = view.cluster_labels().get(LABEL)
-    return setting != LOCAL and levels.current(view) >= (V0_5 if setting == MANAGED else V0_11)
+    return setting == MANAGED or (setting != LOCAL and levels.current(view) >= V0_11)
 
 
 def with_default(view: Reader, spec: ServiceSpec, old: ServiceSpec | None = None) -> ServiceSpec:

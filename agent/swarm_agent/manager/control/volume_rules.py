@@ -9,7 +9,6 @@ from msgspec.structs import replace
 from swarm_agent.access import previews
 from swarm_agent.manager.predicates import mode_of
 from swarm_agent.model.errors import FailedPrecondition, InvalidArgument, concerning, refusing
-from swarm_agent.model.levels import V0_5
 from swarm_agent.model.objects import Node
 from swarm_agent.model.service.extensions import follows_compose, read_duration
 from swarm_agent.model.service.runs import stack_in
@@ -78,7 +77,6 @@ def check_service(view: Reader, spec: ServiceSpec) -> None:
         if word != "all" and not word.startswith("/"):
             raise InvalidArgument(f"label {SCRATCH}: {word!r} is neither all nor an absolute path in the container")
     if value != LOCAL:
-        levels.require(view, V0_5, "a managed volume")
         _check_names(spec)
     if value != SHARED and count_at_once(spec) > 1:
         _check_writers(view, spec)

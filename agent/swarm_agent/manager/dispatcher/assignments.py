@@ -102,8 +102,8 @@ class Outbox:
         self._referenced: dict[tuple[type[Secret | Config], str], None] = {}
         """Secrets and configs that the node's unfinished tasks refer to, whether or not they exist."""
         self._welcome: Welcome | None = None
-        self._row_key: str | None = None
-        """The key that signed the assignments; None until the first ones are sent."""
+        self._row_key = ""
+        """The key that signs the assignments; "" until the first ones are sent."""
         self.data_path: DataPath | None = None  # as last reported by the node
         self._marked: set[str] = set()
         self._files_marked = False
@@ -142,9 +142,8 @@ class Outbox:
         node = view.get(Node, self._node_id)
         if node is None:
             return []
-        cluster = view.cluster() or Cluster()
-        complete = cluster.row_key != self._row_key  # with a new key, resend all tasks with their signatures
-        self._row_key = cluster.row_key
+        [cluster] = view.all(Cluster)
+        complete, self._row_key = not self._row_key, cluster.row_key
         assignments = self._assignments(view, complete=complete)
         messages: list[ToNode] = []
         if self._welcome_marked:
@@ -228,8 +227,6 @@ class Outbox:
         return [file for file in files if known.get(file.id) != now[file.id]], sorted(known.keys() - now.keys())
 
     def _signatures(self, tasks: Iterable[Task]) -> dict[str, bytes]:
-        if not self._row_key:
-            return {}
         attached = (task for task in tasks if task.networks_attachments and not task.status.state.is_terminal)
         return {task.id: sign(self._row_key, self._node_id, row_of_task(task)) for task in attached}
 
@@ -242,8 +239,6 @@ class Outbox:
             PeerRow(network_id, ip_of(address), mac_of(address), path.key, path.address, path.source)
             for network_id, address in sorted(node.attachments.items())
         ]
-        if not self._row_key:
-            return rows
         return [replace(row, signature=sign(self._row_key, node.id, row)) for row in rows]
 
     def _make_welcome(self, view: Reader, node: Node, cluster: Cluster) -> Welcome:
@@ -259,8 +254,8 @@ class Outbox:
             data_path_port=cluster.data_path_port or DEFAULT_DATA_PATH_PORT,
             networks=self._networks(view, node),
             peers=self._peers(node),
-            membership=sign_member(cluster.row_key, node.id, node.status.addr) if cluster.row_key else b"",
-            row_key=public_key(cluster.row_key) if cluster.rows_signed else "",
+            membership=sign_member(cluster.row_key, node.id, node.status.addr),
+            row_key=public_key(cluster.row_key),
             level=levels.current(view),
             encryption=cluster.encryption,
         )

@@ -11,11 +11,9 @@ from collections.abc import Callable, Sequence
 
 from msgspec.structs import replace
 
-from swarm_agent.manager.control import levels
 from swarm_agent.manager.feeds import HostReports
 from swarm_agent.manager.reconcile.single_loop import BackgroundLoop
 from swarm_agent.model.host.checks import CLOCK, REPORT, CheckReport, bounded
-from swarm_agent.model.levels import V0_7
 from swarm_agent.model.objects import Fault, Node
 from swarm_agent.store.store import Store
 from swarm_agent.store.tx import Tx
@@ -64,8 +62,6 @@ class FaultRecorder(BackgroundLoop):
 
     async def reconcile(self) -> None:
         view, now = self._store.view(), asyncio.get_running_loop().time()
-        if levels.current(view) < V0_7:  # hosts send no reports yet
-            return
         nodes = view.all(Node)
         if now >= self._next_look:
             self._next_look = now + 0.9 * PERIOD

@@ -14,7 +14,6 @@ from msgspec.structs import replace
 
 from swarm_agent.model import levels
 from swarm_agent.model.host import disks, reboots
-from swarm_agent.model.levels import CURRENT, V0_10
 from swarm_agent.model.objects import AgentDescription, ContainerStatus, NodeDescription, TaskStatus
 from swarm_agent.model.report.encryption_stages import MAX_SILENT
 from swarm_agent.model.service.ends import OF_HOSTS
@@ -58,7 +57,7 @@ class RateLimit:
         self._free_at.pop(node_id, None)
 
 
-def status(report: TaskStatus, stamp: str, level: int = CURRENT) -> TaskStatus:
+def status(report: TaskStatus, stamp: str) -> TaskStatus:
     """Return the status with truncated texts and the leader's timestamp in place of the node's. Raises
     ValueError if the container's status or a port is out of range."""
     container, ports = report.container_status or ContainerStatus(), report.port_status.ports
@@ -73,7 +72,7 @@ def status(report: TaskStatus, stamp: str, level: int = CURRENT) -> TaskStatus:
     if (start := report.start) is not None:
         is_small = len(start.addresses) <= MAX_LISTENERS and all(len(text) <= MAX_ADDRESS for text in start.addresses)
         report = replace(report, start=start if is_small and start.seconds in _INT32 else None)
-    if report.wait and (report.wait not in WAITS or level < V0_10):
+    if report.wait and report.wait not in WAITS:
         report = replace(report, wait="")
     written = list(map(_truncate, report.written[:MAX_WRITTEN]))
     return replace(
@@ -117,13 +116,12 @@ def completed(report: NodeDescription, stored: NodeDescription) -> NodeDescripti
 
 
 def agent(hello: Hello) -> AgentDescription | None:
-    """The agent that sent a Hello; None for the lowest level. Raises ValueError if its level is out of range."""
-    if hello.level not in range(levels.V0_3, 2**31):
-        raise ValueError(f"the agent's feature level is out of range: {hello.level}")
-    told = hello.description.agent
-    if told is None and hello.level == levels.V0_3:
+    """The agent that sent a Hello; None if it has not said. Raises ValueError if its level is out of range."""
+    if (told := hello.description.agent) is None:
         return None
-    return AgentDescription(version=told.version[:64] if told else "", feature_level=hello.level)
+    if told.feature_level not in range(levels.LOWEST, 2**31):
+        raise ValueError(f"the agent's feature level is out of range: {told.feature_level}")
+    return AgentDescription(version=told.version[:64], feature_level=told.feature_level)
 
 
 def address(report: str) -> str:

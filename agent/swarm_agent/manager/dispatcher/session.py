@@ -23,7 +23,6 @@ from msgspec.structs import replace
 
 from swarm_agent.manager.control import levels
 from swarm_agent.manager.feeds import HostReports
-from swarm_agent.manager.predicates import stored_level
 from swarm_agent.model.errors import reason_of
 from swarm_agent.model.levels import of_node, too_old
 from swarm_agent.model.network import overlaps
@@ -42,7 +41,6 @@ from swarm_agent.model.session import (
     UnknownMessage,
     decode_from_node,
     encode_message,
-    encode_refusal,
 )
 from swarm_agent.model.times import SECOND, rfc3339
 from swarm_agent.store.store import Store
@@ -245,7 +243,7 @@ class Session:
         if refusal:
             if before.status != after.status:
                 log.warning("node %s (%s) is refused: %s", self.node_id, description.hostname, refusal)
-            await self._channel.send(encode_refusal(refusal, of_node(after)))
+            await self._channel.send(encode_message(NotWelcome(reason=refusal)))
             raise RefusedError
         return before
 
@@ -258,7 +256,7 @@ class Session:
         """Queue the status updates for writing. Those about tasks of other nodes are dropped."""
         view, stamp = self._context.store.view(), rfc3339(self._context.clock())
         own = [it for it in statuses.updates if (task := view.get(Task, it.task_id)) and task.node_id == self.node_id]
-        checked = [(update.task_id, reported.status(update.status, stamp, stored_level(view))) for update in own]
+        checked = [(update.task_id, reported.status(update.status, stamp)) for update in own]
         for task_id, status in checked:
             self._context.reports.add(self.node_id, task_id, status)
 

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from swarm_agent.manager.predicates import stored_level
-from swarm_agent.model.levels import V0_8
 from swarm_agent.model.objects import Node, Service, Task
 from swarm_agent.model.service.ends import EndCause, EndRecord, EndSubject
 from swarm_agent.model.service.extensions import CRON
@@ -18,11 +16,6 @@ from .causes import collect_facts
 from .retention import add_record, sort_records
 
 MAX_NAME = 100  # characters of a host's name
-
-
-def is_recording(view: Reader) -> bool:
-    """Whether the cluster's level allows causes and records."""
-    return stored_level(view) >= V0_8
 
 
 def read_records(view: Reader, name: str, stack: str) -> list[EndRecord]:

@@ -52,7 +52,7 @@ def ready(view: Reader, node_ids: Iterable[str]) -> list[str]:
 
 
 def local_images(view: Reader, service: Service) -> list[LocalImage]:
-    """The images of the service's spec that no registry has. Below feature level 4, none is known."""
+    """The images of the service's spec that no registry has."""
     records = ((image, record_of(view, image)) for image in images_of(service.spec.task_template))
     local = [(image, record) for image, record in records if record is not None and record.origin == LOCAL]
     return [LocalImage(image, frozenset((*record.spares, *record.engines))) for image, record in local]

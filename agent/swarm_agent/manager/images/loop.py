@@ -5,13 +5,11 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Sequence
 
-from swarm_agent.manager.control import levels
 from swarm_agent.manager.feeds import Feed, HostReports
 from swarm_agent.manager.reconcile.single_loop import SingleLoop
 from swarm_agent.model.image.image_copies import ImageOrders, ImageRecord, ImageReport, key_of, stamp_of
 from swarm_agent.model.image.images import BUILDS
-from swarm_agent.model.levels import V0_6
-from swarm_agent.model.objects import Cluster, FeatureLevel, Node, Service
+from swarm_agent.model.objects import Cluster, Node, Service
 from swarm_agent.model.stack.deployments import Deployment
 from swarm_agent.model.stack.previews import Preview, PreviewSetup
 from swarm_agent.store.store import Store
@@ -25,9 +23,7 @@ PAUSE = 0.2  # seconds between passes, so that no host floods the raft log
 REST = 10  # and this many times as long as the planning took
 
 
-def orders_for(view: Reader, node: Node) -> ImageOrders | None:
-    if levels.current(view) < V0_6:
-        return None
+def orders_for(view: Reader, node: Node) -> ImageOrders:
     keep = {it.image: it.reference for it in sorted(view.find(ImageRecord, node_id=node.id), key=lambda it: it.id)}
     recorded = sorted(it.id for it in view.all(ImageRecord))
     previewed = sorted(key_of(BUILDS + it.id) for it in view.all(PreviewSetup))
@@ -49,7 +45,7 @@ class ImageLoop(SingleLoop):
     """The only writer of `ImageRecord`."""
 
     NAME = "images"
-    KINDS = (Node, Cluster, FeatureLevel)
+    KINDS = (Node, Cluster)
 
     def __init__(self, store: Store, reports: HostReports) -> None:
         super().__init__(store)
@@ -68,8 +64,6 @@ class ImageLoop(SingleLoop):
 
     async def reconcile(self) -> None:
         view, clock = self._store.view(), asyncio.get_running_loop().time
-        if levels.current(view) < V0_6:
-            return
         began, images = clock(), needed(view)
         nodes = {node.id: node for node in view.all(Node)}
         planner = ImagePlanner(nodes, self._reports.latest(ImageReport), stamp_of(images), is_sharing(view))

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterator
 from functools import partial
 
-from swarm_agent.manager.control import levels
 from swarm_agent.manager.images.locations import is_sharing, local_images, missing_images
 from swarm_agent.manager.orchestrator.slots import is_replicated_by_slots
 from swarm_agent.manager.orchestrator.tasks import may_run_on, slot_of
@@ -13,7 +12,6 @@ from swarm_agent.manager.predicates import accepts_tasks, is_live, is_running, m
 from swarm_agent.manager.scheduler.pins import StoreLedger, owned
 from swarm_agent.manager.volumes.records import hostname
 from swarm_agent.model.host.losses import BAD, OK, WARNING, LossFinding
-from swarm_agent.model.levels import V0_6
 from swarm_agent.model.objects import Node, Service, Task
 from swarm_agent.model.service.extensions import schedule
 from swarm_agent.model.service.runs import is_run
@@ -53,8 +51,6 @@ def findings(run: LossSimulation, service: Service) -> Iterator[LossFinding]:
 def _doubt_about_images(run: LossSimulation, service: Service) -> str:
     """The remedy, if the service moves and the cluster cannot promise its images there."""
     targets = {task.node_id for task in run.replacements.get(service.id, ()) if is_running(task)}
-    if targets and levels.current(run.before) < V0_6:
-        return f"upgrade all hosts; the cluster copies images from feature level {V0_6} on"
     if not is_sharing(run.before) and any(targets - image.node_ids for image in local_images(run.before, service)):
         return "run `swarm image sharing on`"
     return ""

@@ -16,8 +16,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from swarm_agent.manager.predicates import UpdatePhase, is_running, serving_routers, stored_level, update_state
-from swarm_agent.model.levels import V0_8
+from swarm_agent.manager.predicates import UpdatePhase, is_running, serving_routers, update_state
 from swarm_agent.model.objects import AnswerCheck, CheckState, Service, Task
 from swarm_agent.model.routing.answer_checks import (
     AnswerFindings,
@@ -94,7 +93,7 @@ class AnswerCheckStep:
         """Return whether old tasks must keep running, because no router has probed them yet."""
         if not is_being_checked(self._plan.service) or not any(map(is_running, standby.split_versions(self._plan)[1])):
             return False
-        old_probes = list_old_probes(self._plan.service, stored_level(self._plan.tx))
+        old_probes = list_old_probes(self._plan.service)
         is_known = verdicts.knows_old_version(self._findings, old_probes)
         return not is_known and not self._has_waited(parse_rfc3339(self._check.started_at))
 
@@ -133,7 +132,7 @@ class AnswerCheckStep:
         service = self._plan.service
         if begin_check(service.spec, "") is None or update_state(service) not in ("", UpdatePhase.UPDATING):
             return False
-        return stored_level(self._plan.tx) >= V0_8 and bool(serving_routers(self._plan.tx))
+        return bool(serving_routers(self._plan.tx))
 
     def _is_updating(self, old: list[Task]) -> bool:
         """The plan that begins an update finds no status yet."""
@@ -189,7 +188,7 @@ class AnswerCheckStep:
         service = self._plan.service
         asked_at = max(changed_ns(task), parse_rfc3339(self._check.started_at))
         unheard = Verdict.ODD if not self._check.rechecks and self._has_waited(asked_at) else Verdict.OPEN
-        probes, old_probes = list_probes(service), list_old_probes(service, stored_level(self._plan.tx))
+        probes, old_probes = list_probes(service), list_old_probes(service)
         seconds = verdicts.read_start_seconds(service)
         return verdicts.pick_worst(verdicts.judge_probes(self._findings, probes, old_probes, task.id, seconds, unheard))
 

@@ -11,7 +11,6 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from swarm_agent.manager.ends.records import is_recording
 from swarm_agent.manager.predicates import is_active, is_live, occupies_node
 from swarm_agent.manager.scheduler import generic_resources
 from swarm_agent.manager.scheduler.node_set import NodeInfo
@@ -33,7 +32,7 @@ def plan_enforcement(reader: Reader, node_id: str, now: str) -> list[Task]:
     if node is None or not is_active(node):
         return []
     counted = NodeInfo(node)
-    rejected, cause = [], EndCause.PLACEMENT.value if is_recording(reader) else ""
+    rejected = []
     for task in sorted(reader.find(Task, node_id=node_id), key=age_order):
         if not is_live(task) or not occupies_node(task):
             continue
@@ -41,7 +40,7 @@ def plan_enforcement(reader: Reader, node_id: str, now: str) -> list[Task]:
             counted.add(task)
             continue
         status = replace(task.status, timestamp=now, state=TaskState.REJECTED, message=MESSAGE, err=ERROR)
-        rejected.append(replace(task, status=status, stop_cause=cause))
+        rejected.append(replace(task, status=status, stop_cause=EndCause.PLACEMENT.value))
     return rejected
 
 

@@ -6,8 +6,7 @@ from collections.abc import Mapping
 
 from msgspec.structs import replace
 
-from swarm_agent.manager.predicates import UpdatePhase, has_ended, is_live, stored_level
-from swarm_agent.model.levels import V0_9
+from swarm_agent.manager.predicates import UpdatePhase, has_ended, is_live
 from swarm_agent.model.objects import FormerRoutes, Service, Task, UpdateStatus
 from swarm_agent.model.routing.routes import CERTIFICATE, routing
 from swarm_agent.model.routing.versions import (
@@ -24,14 +23,9 @@ from swarm_client.rules.route_labels import only_adds_guards
 from .tasks import age_order, is_dirty
 
 
-def is_routed_by_version(view: Reader, service: Service) -> bool:
-    """Return whether the service belongs to a Compose project, and all agents can tell its versions apart."""
-    return follows_compose(service.spec.labels) and stored_level(view) >= V0_9
-
-
 def keep_former_routes(view: Reader, before: Service, after: Service) -> Service:
     """Return `after` with its `former_routes`. Call this in the transaction that changes the spec."""
-    if not (is_routed(before) or is_routed(after)) or not is_routed_by_version(view, after):
+    if not (is_routed(before) or is_routed(after)) or not follows_compose(after.spec.labels):
         return replace(after, former_routes=[])
     tasks = sorted(view.find(Task, service_id=before.id), key=age_order)
     # In a stop-first update, the version that visitors know may have only tasks that have ended.

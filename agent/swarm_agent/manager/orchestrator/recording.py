@@ -26,8 +26,6 @@ from .tasks import age_order, by_slot
 
 def record_ends(plan: ServicePlan) -> None:
     """Record the tasks that have ended. This step comes first: if it fills the plan, no other deletes a task."""
-    if not plan.is_recording:
-        return
     due = []
     for task in plan.tasks.values():
         is_new = not task.is_recorded and (task.stop_cause or has_ended(task))
@@ -68,7 +66,7 @@ def _decides_run(plan: ServicePlan, task: Task) -> bool:
 
 def record_run(plan: ServicePlan, number: int, unfinished: EndCause) -> None:
     """Record a run that is over, unless it has a record. `unfinished`: the cause for a task that has none yet."""
-    if not plan.is_recording or number <= find_last_run(plan.tx, plan.service):
+    if number <= find_last_run(plan.tx, plan.service):
         return
     tasks = [it for it in plan.tasks.values() if it.job_iteration is not None and it.job_iteration.index == number]
     last_attempts = [history[-1] for history in by_slot(tasks, plan.mode).values()]
@@ -92,7 +90,7 @@ def record_run(plan: ServicePlan, number: int, unfinished: EndCause) -> None:
 
 def record_misses(plan: ServicePlan, times: Sequence[int], cause: EndCause) -> None:
     """Record the scheduled times at which no run has started."""
-    if not plan.is_recording or not times:
+    if not times:
         return
     record = EndRecord(
         id=f"{plan.service.id}.missed.{times[0]}",

@@ -34,12 +34,10 @@ from swarm_agent.manager.predicates import (
     is_running,
     node_is_lost,
     still_stops,
-    stored_level,
     update_state,
     was_assigned,
 )
 from swarm_agent.model.host.reboots import is_rebooting
-from swarm_agent.model.levels import V0_10
 from swarm_agent.model.objects import Service, Task
 from swarm_agent.model.service.ends import EndCause
 from swarm_agent.model.service.extensions import follows_compose, is_compose_job
@@ -148,7 +146,7 @@ def _awaits_dependencies(plan: ServicePlan, task: Task) -> bool:
     wait = plan.wait(task)
     reason = str(wait) if wait is not None else ""
     if task.status.err != reason and (reason or is_held(task)):
-        kind = FOR_DEPENDENCY if reason and stored_level(plan.tx) >= V0_10 else ""
+        kind = FOR_DEPENDENCY if reason else ""
         plan.change(task, status=replace(task.status, err=reason, wait=kind))
     return wait is not None
 

@@ -17,14 +17,13 @@ from typing import Any, TypeVar
 
 from msgspec.structs import replace
 
-from swarm_agent.manager.ends.records import is_recording
 from swarm_agent.manager.predicates import UpdatePhase, accepts_tasks, is_live, mode_of, occupies_node, update_state
 from swarm_agent.model.ids import new_id
 from swarm_agent.model.objects import Node, Service, StartRecord, Task, UpdateStatus
 from swarm_agent.model.routing.routes import routing
 from swarm_agent.model.routing.versions import is_routed
 from swarm_agent.model.service.ends import EndCause
-from swarm_agent.model.service.extensions import START_WITHIN_COMPOSE
+from swarm_agent.model.service.extensions import START_WITHIN_COMPOSE, follows_compose
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import SECOND, rfc3339
 from swarm_agent.store.tx import Tx
@@ -32,7 +31,6 @@ from swarm_agent.store.tx import Tx
 from .attempts import count_attempts
 from .defaults import restart_policy
 from .dependencies import Gate, IsCurrent, Wait
-from .former_routes import is_routed_by_version
 from .stop_causes import choose_stop_cause
 from .tasks import (
     Cause,
@@ -77,7 +75,6 @@ class ServicePlan:
         self.service = service
         self.mode = mode_of(service.spec)
         self.cluster = tx.cluster()
-        self.is_recording = is_recording(tx)
         self.now = now
         self.now_text = rfc3339(now)
         self.more = False
@@ -143,7 +140,7 @@ class ServicePlan:
     @cached_property
     def _usual_start(self) -> StartRecord | None:
         """The value of `Task.usual_start`. Without a record, a start may take all of its time."""
-        if not self._is_routed or not is_routed_by_version(self.tx, self.service):
+        if not self._is_routed or not follows_compose(self.service.spec.labels):
             return None
         newest_first = sorted(self.tasks.values(), key=age_order, reverse=True)
         records = (task.status.start for task in newest_first if task.status.start is not None)
@@ -221,7 +218,7 @@ class ServicePlan:
         if state.rank <= task.desired_state.rank:
             return
         stops, stop_cause = state.rank >= TaskState.SHUTDOWN.rank, task.stop_cause
-        if stops and self.is_recording and is_live(task) and occupies_node(task) and not is_waiting(task):
+        if stops and is_live(task) and occupies_node(task) and not is_waiting(task):
             stop_cause = choose_stop_cause(self.service, task, self.node_of(task), cause).value
         self.change(task, desired_state=state, was_routed=stops and is_routed(self.service), stop_cause=stop_cause)
 

@@ -48,11 +48,9 @@ from swarm_agent.manager.predicates import (
     has_ended,
     is_live,
     is_running,
-    stored_level,
     update_state,
     was_assigned,
 )
-from swarm_agent.model.levels import V0_10
 from swarm_agent.model.objects import CheckState, Task, UpdateStatus, Version
 from swarm_agent.model.service.extensions import place_within
 from swarm_agent.model.specs import UpdateConfig
@@ -112,7 +110,7 @@ def _check_tasks(plan: ServicePlan, slots: Callable[[], Slots], memory: UpdateMe
         return
     job = plan.gate.for_jobs
     if job is not None and job.failed and any(plan.is_outdated(task) for task in plan.tasks.values()):
-        _pause_or_roll_back(plan, status, config, f"while {job}", str(job) if stored_level(plan.tx) >= V0_10 else "")
+        _pause_or_roll_back(plan, status, config, f"while {job}", str(job))
         return
     _remember(plan, status.started_at, memory)
     for task in plan.tasks.values():
@@ -213,7 +211,7 @@ def _annotate(plan: ServicePlan, status: UpdateStatus, wait: Wait | str | None, 
     if wait is not None:
         message += f"; {wait}"
     if message != status.message and status.state in ACTIVE:
-        status = replace(status, message=message, waiting=wait is not None and stored_level(plan.tx) >= V0_10)
+        status = replace(status, message=message, waiting=wait is not None)
         plan.change_service(update_status=status)
     return status
 

@@ -274,8 +274,7 @@ def _has_old_probe_begun_to_fail(findings: AnswerFindings) -> bool:
     """Return whether the old tasks have begun to fail during the check, as in an outage of the database."""
     passed = {reply.probe for replies in findings.replies.values() for reply in replies if reply.has_passed}
     failing = (reply for reply in findings.old_replies if reply.failures and reply.status != NO_ANSWER)
-    # A router of level 6 has no tally, and does not say whether an old task has passed.
-    return any(reply.probe in passed and (reply.has_passed or not reply.tally.requests) for reply in failing)
+    return any(reply.probe in passed and reply.has_passed for reply in failing)
 
 
 def _bound_chance(new: Tally, old: Tally) -> float:

@@ -14,7 +14,7 @@ from swarm_agent.manager.control import levels
 from swarm_agent.model import limits
 from swarm_agent.model.errors import BadRequest, Conflict, NotFound
 from swarm_agent.model.kinds import Kind
-from swarm_agent.model.levels import V0_9, V0_10, V0_11
+from swarm_agent.model.levels import V0_11
 from swarm_agent.model.objects import Config, Network, Secret, Service
 from swarm_agent.model.routing import routes
 from swarm_agent.model.stack.access import AccessKey
@@ -65,16 +65,13 @@ def list_keys(view: Reader, project: str) -> list[AccessKey]:
 
 def store_setup(tx: Tx, project: str, settings: PreviewSettings) -> PreviewSetup:
     """Create or replace a project's settings. Raises ClusterError."""
-    levels.require(tx, V0_9, "a preview")
     if not _PROJECT.fullmatch(project):
         raise BadRequest(
             f"{project!r:.100} cannot have previews; use up to 38 lower-case letters and digits, with single - or _ "
             "between them"
         )
     settings, stored = _normalize_settings(settings), tx.get(PreviewSetup, project)
-    if settings.isolated:
-        levels.require(tx, V0_10, "an isolated preview")
-    elif levels.current(tx) < V0_11:
+    if not settings.isolated and levels.current(tx) < V0_11:
         settings = replace(settings, isolated=None)  # an older manager would not keep the difference
     if settings.login is not None:
         levels.require(tx, V0_11, "the login of previews")

@@ -10,7 +10,6 @@ from functools import partial
 from msgspec.structs import replace
 
 from swarm_agent.manager.backups import cluster_state, jobs
-from swarm_agent.manager.control import levels
 from swarm_agent.manager.feeds import HostReports
 from swarm_agent.manager.reconcile.key_loop import Clock
 from swarm_agent.manager.reconcile.single_loop import SingleLoop
@@ -19,7 +18,6 @@ from swarm_agent.model.backup.backups import BackupState
 from swarm_agent.model.backup.proof_messages import ProofProgress, ProofReport, ProofResult
 from swarm_agent.model.backup.proofs import ProofOutcome, ProofRun, ProofState, ProofVerdict
 from swarm_agent.model.errors import Conflict, NotFound
-from swarm_agent.model.levels import V0_7
 from swarm_agent.model.objects import Service
 from swarm_agent.model.times import seconds_between
 from swarm_agent.model.volume.volumes import Volume
@@ -48,8 +46,6 @@ class ProofLoop(SingleLoop):
         reports.listen(ProofReport, lambda _: self.wake())
 
     async def reconcile(self) -> None:
-        if levels.current(self._store.view()) < V0_7:
-            return
         for state in self._store.view().all(ProofState):
             if state.run is not None:
                 await self._store.update(partial(self._follow, state.id))

@@ -8,7 +8,6 @@ from msgspec.structs import replace
 
 from swarm_agent.manager.backups import findings, jobs, offsite, places, replication
 from swarm_agent.manager.control import backup_plans as plans
-from swarm_agent.manager.control import levels
 from swarm_agent.manager.orchestrator.tasks import new_task
 from swarm_agent.manager.predicates import node_is_lost
 from swarm_agent.manager.scheduler.filters import Demand, objections
@@ -19,7 +18,6 @@ from swarm_agent.model.backup.proofs import ProofRun, ProofState
 from swarm_agent.model.backup.reads import ReadOrder, ReadSource
 from swarm_agent.model.errors import BadRequest, Conflict, NotFound, refusing
 from swarm_agent.model.host.disks import disk_is_short
-from swarm_agent.model.levels import V0_8
 from swarm_agent.model.objects import Node, Service
 from swarm_agent.model.volume.volume_labels import mounts_of
 from swarm_agent.model.volume.volumes import Volume
@@ -35,7 +33,6 @@ ReadPlan = list[tuple[Node, ReadOrder]]
 
 def find_source(view: Reader, volume: Volume, snapshot_id: str) -> ReadSource:
     """Return a backup of the volume's files with its repository: the present one, a former one or the off-site copy."""
-    levels.require(view, V0_8, "reading from a backup")
     state, name = jobs.require_state(view, volume), volume.name
     readable = findings.list_readable_backups(view, state, volume)
     known = (*state.snapshots, *readable, *offsite.list_snapshots(view, state))

@@ -10,7 +10,6 @@ from msgspec.structs import replace
 
 from swarm_agent.manager.backups import cluster_state, jobs, places, replication, search
 from swarm_agent.manager.control import backup_plans as plans
-from swarm_agent.manager.control import levels
 from swarm_agent.manager.orchestrator.tasks import new_task
 from swarm_agent.manager.predicates import accepts_tasks, is_live, mode_of
 from swarm_agent.manager.scheduler.filters import Demand, objections
@@ -23,7 +22,6 @@ from swarm_agent.model.backup.proofs import ProofOutcome, ProofPlan, ProofRun, P
 from swarm_agent.model.errors import Conflict, refusing
 from swarm_agent.model.host.disks import disk_is_short
 from swarm_agent.model.ids import new_id
-from swarm_agent.model.levels import V0_7
 from swarm_agent.model.objects import Node, Service, Task
 from swarm_agent.model.volume.volumes import Volume
 from swarm_agent.store.tx import Tx
@@ -45,7 +43,6 @@ def declare(tx: Tx, backups: BackupState) -> ProofState:
 
 def start(tx: Tx, volume: Volume, rng: random.Random, wanted: Node | None = None) -> Started:
     """Prove the volume's newest backup. Raises HasJob while other work goes first, and Conflict."""
-    levels.require(tx, V0_7, "the proof (restore test) of a backup")
     backups, use = jobs.require_state(tx, volume), cluster_state.list_coverages(tx).get(volume.name)
     if (snapshot := jobs.find_newest_backup(backups)) is None:
         raise Conflict(f"volume {volume.name} has no backup to prove with a restore test; make a backup first")

@@ -9,7 +9,6 @@ from msgspec.structs import replace
 
 from swarm_agent.access.previews import find_owner
 from swarm_agent.manager import history
-from swarm_agent.manager.control import levels
 from swarm_agent.manager.control.route_versions import find_served
 from swarm_agent.manager.control.routes import claimants, route_owner
 from swarm_agent.manager.feeds import Feed
@@ -17,7 +16,6 @@ from swarm_agent.manager.orchestrator.answer_checks import is_being_checked
 from swarm_agent.manager.orchestrator.tasks import is_dirty
 from swarm_agent.manager.predicates import UpdatePhase, has_ended, is_live, update_state
 from swarm_agent.model.base import encode
-from swarm_agent.model.levels import V0_9, V0_10
 from swarm_agent.model.objects import Node, Service, Task
 from swarm_agent.model.routing.answer_checks import (
     AnswerCheckOrder,
@@ -49,7 +47,7 @@ def compute_orders(view: Reader, node: Node) -> AnswerCheckOrders | None:
     for service in sorted(view.find(Service, routed="yes"), key=lambda service: service.id):
         tasks = [task for task in view.find(Task, service_id=service.id) if not has_ended(task)]
         standby += (task.id for task in tasks if task.standby)
-        if levels.current(view) >= V0_10 and _is_unfinished(view, stack := service.spec.labels.get(STACK, "")):
+        if _is_unfinished(view, stack := service.spec.labels.get(STACK, "")):
             unfinished.append(service.id)
             if _is_disturbed(view, stack):
                 disturbed[service.id] = tuple(sorted(task.id for task in tasks))
@@ -82,11 +80,9 @@ def _describe_check(view: Reader, service: Service, tasks: list[Task]) -> Answer
     served = {task.id for task in tasks if task.id in old and (has_switched or not task.standby)}
     probes = list_probes(service)
     order = AnswerCheckOrder(check_id(service), service.id, probes, tuple(sorted(new)), tuple(sorted(served)), counts)
-    if (level := levels.current(view)) < V0_9:
-        return order
-    order = replace(order, fails_at_400=level >= V0_10 and _must_accept_probes(view, service))
+    order = replace(order, fails_at_400=_must_accept_probes(view, service))
     routes, old_routes = _list_routes(view, [service]), _list_routes(view, [recall_old_version(service)])
-    return replace(order, old_probes=list_old_probes(service, level), routes=routes, old_routes=old_routes)
+    return replace(order, old_probes=list_old_probes(service), routes=routes, old_routes=old_routes)
 
 
 def _must_accept_probes(view: Reader, service: Service) -> bool:

@@ -18,15 +18,13 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from swarm_agent.manager.control import levels
 from swarm_agent.manager.control.route_labels import is_referenced
 from swarm_agent.manager.control.routes import claimants, list_routed_versions
 from swarm_agent.manager.control.site_certificates import own_certificate, settings_of
 from swarm_agent.manager.predicates import serving_routers
 from swarm_agent.manager.reconcile.single_loop import SingleLoop
 from swarm_agent.model.errors import ClusterError
-from swarm_agent.model.levels import V0_5
-from swarm_agent.model.objects import Cluster, FeatureLevel, Node, Secret, Service
+from swarm_agent.model.objects import Cluster, Node, Secret, Service
 from swarm_agent.model.routing import router_settings, routes
 from swarm_agent.model.routing.certificates import Certificate, Issuers, Provenance
 from swarm_agent.model.routing.router_settings import RouterSettings
@@ -77,7 +75,7 @@ class CertificateLoop(SingleLoop):
     """Runs on the leader. `clock`: ns since the epoch."""
 
     NAME = "certificates"
-    KINDS = (Service, Secret, Node, Cluster, FeatureLevel, Certificate, RouterState)
+    KINDS = (Service, Secret, Node, Cluster, Certificate, RouterState)
 
     def __init__(
         self, store: Store, *, clock: Callable[[], int] = time.time_ns, probe: NameCheck | None = None
@@ -109,7 +107,7 @@ class CertificateLoop(SingleLoop):
     async def reconcile(self) -> None:
         view = self._store.view()
         if view.get(Issuers, Issuers.ID) is None:
-            if view.find(Node, router="yes") and levels.current(view) >= V0_5:
+            if view.find(Node, router="yes"):
                 await self._store.update(self._make_keys)
                 self.wake()
             return

@@ -17,9 +17,7 @@ from typing import TYPE_CHECKING, TypeVar
 
 from msgspec.structs import replace
 
-from swarm_agent.manager.control import levels
 from swarm_agent.manager.control.route_labels import secret_text
-from swarm_agent.model.levels import V0_7
 from swarm_agent.model.objects import Secret
 from swarm_agent.model.routing.certificates import AcmeOrder, Certificate
 from swarm_agent.model.routing.router_settings import RouterSettings
@@ -204,8 +202,7 @@ class Orders:
         """Show the CA's reason now. The attempt ends only minutes later, and may still succeed."""
         text = to_one_line(reason, MAX_TEXT)
         log.info("the CA could not validate %s yet: %s", name, text)
-        if levels.current(self._store.view()) >= V0_7:
-            await self._change(name, lambda old: replace(old, order=old.order and replace(old.order, setback=text)))
+        await self._change(name, lambda old: replace(old, order=old.order and replace(old.order, setback=text)))
 
     async def _finish(
         self, client: AcmeClient, name: str, order: AcmeOrder, settings: RouterSettings

@@ -51,7 +51,7 @@ class RouterStates(SingleLoop):
 
     async def reconcile(self) -> None:
         view = self._store.view()
-        if view.get(Issuers, Issuers.ID) is None:  # there never was a router, or the cluster's level is too low
+        if view.get(Issuers, Issuers.ID) is None:  # there never was a router
             return
         ids = {*self._reports.latest(RouterNews), *(state.id for state in view.all(RouterState))}
         if outdated := [id_ for id_ in sorted(ids) if self._wanted(view, id_) != view.get(RouterState, id_)]:

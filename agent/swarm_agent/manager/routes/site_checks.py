@@ -14,14 +14,12 @@ from functools import partial
 from msgspec.structs import replace
 
 from swarm_agent.manager import history
-from swarm_agent.manager.control import levels
 from swarm_agent.manager.feeds import HostReports
 from swarm_agent.manager.orchestrator import verdicts
 from swarm_agent.manager.orchestrator.verdicts import LONGER_WATCH, ROUTER_WAIT, Judgement, Verdict
 from swarm_agent.manager.predicates import serving_routers
 from swarm_agent.manager.reconcile.single_loop import SingleLoop
 from swarm_agent.model.errors import Conflict
-from swarm_agent.model.levels import V0_9, V0_10
 from swarm_agent.model.objects import CheckState, Service
 from swarm_agent.model.routing.answer_checks import (
     ANY_TASK,
@@ -94,7 +92,6 @@ class SiteChecks(SingleLoop):
 
     async def ask(self, store: Store, id_: str, question: SiteQuestion) -> SiteResult:
         """Answer one poll. `store` has the caller's rights. Raises NotFound, Conflict, FailedPrecondition."""
-        levels.require(self._store.view(), V0_9, "the check of a site")
         entry = history.find_running(await store.read(), id_)
         if question.phase is SitePhase.BEFORE and entry.baseline is not None:
             return _PASSED
@@ -214,8 +211,7 @@ class _SiteLook:
         return SiteResult(state=CheckState.PASSED, evidence=evidence, doubtful=verdict is not Verdict.GOOD)
 
     def _fail(self, evidence: str, is_down: bool) -> SiteResult:
-        down = is_down and levels.current(self._view) >= V0_10
-        return SiteResult(state=CheckState.FAILED, evidence=verdicts.add_remedy(evidence), down=down)
+        return SiteResult(state=CheckState.FAILED, evidence=verdicts.add_remedy(evidence), down=is_down)
 
     def _judge_routes(self, start_seconds: float, unheard: Verdict) -> Iterator[Judgement]:
         for order in self._orders:

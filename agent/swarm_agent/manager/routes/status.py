@@ -16,7 +16,6 @@ from swarm_agent.manager.control.routes import (
     authorizer_of,
     claimants,
     guard_warnings,
-    is_too_new,
     route_owner,
     routed,
     users_of,
@@ -125,8 +124,6 @@ class RouteFacts:
         if find_served(self._view, service) is not service:
             found.waits.append(f"service {service.spec.name} still has the routes and guards of its old tasks")
         self._judge_routers(found, service, wanted)
-        if is_too_new(self._view, service):
-            found.faults.append(f"the labels of service {service.spec.name} need feature level 4; upgrade all hosts")
         if wanted.rules.guarded:
             self._judge_guards(found, service, wanted)
             found.warnings += bypasses

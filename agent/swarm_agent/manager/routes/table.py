@@ -11,7 +11,6 @@ from msgspec.structs import replace
 
 from swarm_agent.access.previews import find_login_setup
 from swarm_agent.manager.allocator.ports import router_ports
-from swarm_agent.manager.control import levels
 from swarm_agent.manager.control.maintenance import list_maintenance_orders
 from swarm_agent.manager.control.route_labels import is_referenced
 from swarm_agent.manager.control.route_versions import list_withheld
@@ -19,7 +18,6 @@ from swarm_agent.manager.control.routes import authorizer_of, list_served, users
 from swarm_agent.manager.control.site_certificates import settings_of
 from swarm_agent.manager.control.site_pages import read_error_page
 from swarm_agent.manager.feeds import Feed
-from swarm_agent.model.levels import V0_6, V0_8
 from swarm_agent.model.network.rows import HTTPS_PORT
 from swarm_agent.model.objects import Cluster, Config, Node, Secret, Service, Task
 from swarm_agent.model.routing.certificates import Certificate, Issuers
@@ -87,7 +85,7 @@ def route_table(view: Reader) -> RouteTable | None:
         access_log=settings.access_log,
         own_proxies=proxies,
         stopped=tuple(sorted(id_ for id_ in ids if _is_stopped(view, id_))),
-        stacks=_list_stacks(view, ids) if levels.current(view) >= V0_8 else None,
+        stacks=_list_stacks(view, ids),
         error_pages=_list_error_pages(view, routes),
         maintenance=list_maintenance_orders(view),
         withheld=tuple(withheld),
@@ -108,7 +106,7 @@ def _routes(view: Reader) -> tuple[HttpRoute, ...]:
 
 
 def _resolved(view: Reader, service: Service, declared: DeclaredRoute) -> HttpRoute:
-    # msgspec leaves out only the default object itself. Managers of release 0.5 must compute the same digest.
+    # msgspec leaves out only the default object itself. Managers of two releases must compute the same digest.
     spec, rules = service.spec, NO_RULES if declared.rules == NO_RULES else declared.rules
     route = HttpRoute(
         "", declared.path, service.id, spec.name, declared.port, declared.protocol, declared.listener, rules
@@ -141,7 +139,6 @@ def _list_error_pages(view: Reader, routes: tuple[HttpRoute, ...]) -> Pairs:
 
 def own_proxies(view: Reader) -> tuple[OwnProxy, ...]:
     """The services that publish a port of the routers."""
-    services = view.all(Service) if levels.current(view) >= V0_6 else ()
     found = [
         OwnProxy(
             service.id,
@@ -151,16 +148,15 @@ def own_proxies(view: Reader) -> tuple[OwnProxy, ...]:
             publish_nodes(service.spec.labels),
             port.published_port == HTTPS_PORT and service.spec.labels.get(SEND_PROXY) in ("true", "on"),
         )
-        for service in services
+        for service in view.all(Service)
         for port in router_ports(service.spec)
     ]
     return tuple(sorted(found, key=lambda one: (one.published, one.service_id)))
 
 
 def _is_stopped(view: Reader, service_id: str) -> bool:
-    """Below level 4, managers of two releases must compute the same digest."""
     service = view.get(Service, service_id)
-    return service is not None and not wants_tasks(service) and levels.current(view) >= V0_6
+    return service is not None and not wants_tasks(service)
 
 
 def _list_stacks(view: Reader, service_ids: set[str]) -> Pairs:

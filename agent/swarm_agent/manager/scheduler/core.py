@@ -23,8 +23,7 @@ from msgspec.structs import replace
 from swarm_agent.manager.predicates import accepts_tasks, is_live, is_unfit, was_assigned
 from swarm_agent.manager.reconcile.core_loop import CoreLoop
 from swarm_agent.model.host.checks import refusals
-from swarm_agent.model.levels import V0_10
-from swarm_agent.model.objects import FeatureLevel, Node, Task, TaskStatus
+from swarm_agent.model.objects import Node, Task, TaskStatus
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import rfc3339
 from swarm_agent.model.volume.volume_labels import local_mounts
@@ -70,7 +69,6 @@ class SchedulerCore:
         self._queued: OrderedDict[GroupKey, dict[str, Task]] = OrderedDict()
         self._blocked: dict[GroupKey, dict[str, Task]] = {}
         self._retry_due = False
-        self._level = 0
 
     def apply(self, changes: Iterable[Change], now: int) -> None:
         for change in changes:
@@ -80,8 +78,6 @@ class SchedulerCore:
             self._homes.apply(change)
             if change.kind is Task:
                 self._requeue(change.old, change.new)
-            elif change.kind is FeatureLevel and change.new is not None:
-                self._level = change.new.level
 
     def _requeue(self, old: Task | None, new: Task | None) -> None:
         """Replace a task's version in the queues. A blocked task stays blocked if it shows the reason."""
@@ -173,7 +169,7 @@ class SchedulerCore:
             return placed
         reasons = explain(map(demand.refuses, self.nodes.nodes.values()))
         text = f"no suitable node ({reasons})" if reasons else "no suitable node"
-        return placed + self._block(tasks[len(placed) :], text, stamp, FOR_NODE if self._level >= V0_10 else "")
+        return placed + self._block(tasks[len(placed) :], text, stamp, FOR_NODE)
 
     def _assign(self, task: Task, info: NodeInfo, demand: Demand, message: str, stamp: str) -> Task:
         given = generic_resources.claim(info.free_generic(), demand.generic) if demand.generic else []
@@ -227,7 +223,7 @@ class Scheduler(CoreLoop):
     """Assigns pending tasks to nodes while this manager leads."""
 
     NAME = "scheduler"
-    KINDS = (Node, Volume, HostVolumes, FeatureLevel, Task)
+    KINDS = (Node, Volume, HostVolumes, Task)
     CORE = SchedulerCore
 
     def still_right(self, tx: Tx, obj: Task) -> bool:

@@ -10,9 +10,7 @@ from collections.abc import Container
 
 from msgspec.structs import replace
 
-from swarm_agent.manager.control import levels
 from swarm_agent.manager.predicates import node_is_lost
-from swarm_agent.model.levels import V0_6
 from swarm_agent.model.objects import Node
 from swarm_agent.model.times import SECOND, parse_rfc3339
 from swarm_agent.model.volume.volume_messages import DataOrigin, MarkerState
@@ -36,7 +34,7 @@ def after_deadline(tx: Tx, volume: Volume, current: Container[str], grace: int, 
     cause = "it is down" if is_lost else (found.error if found else "") or "it did not finish in time"
     failure = FailedArrival(volume.generation, f"{volume.hostname} cannot install the data: {cause}")
     former, last = volume.fallback, volume.last_move
-    can_return = volume.origin is not DataOrigin.FORMER and levels.current(tx) >= V0_6
+    can_return = volume.origin is not DataOrigin.FORMER
     if former is None or not can_return or former.node_id not in current or not _is_intact(tx, volume, former):
         is_told = volume.failed_arrival is not None and volume.failed_arrival.generation == volume.generation
         return volume if is_told or is_lost else replace(volume, failed_arrival=failure)

@@ -9,11 +9,9 @@ from collections.abc import Callable, Sequence
 
 from msgspec.structs import replace
 
-from swarm_agent.manager.control import levels
 from swarm_agent.manager.feeds import HostReports
 from swarm_agent.manager.reconcile.single_loop import SingleLoop
 from swarm_agent.model.base import encode_stored
-from swarm_agent.model.levels import V0_5
 from swarm_agent.model.objects import Cluster, FeatureLevel, Node, Service, Task
 from swarm_agent.model.stack.previews import Preview
 from swarm_agent.model.volume.volume_labels import LABEL, LOCAL, local_mounts, mounts_of
@@ -47,7 +45,6 @@ class VolumeLoop(SingleLoop):
         self._latest = reports.latest(VolumeReport)
         self._unstored = set(self._latest)
         self._current: set[str] = set()  # nodes whose stored report is from their present session
-        self._level = 0  # at which the reports were stored
         self._free_at: dict[str, float] = {}
         reports.listen(VolumeReport, self._reported)
 
@@ -73,8 +70,6 @@ class VolumeLoop(SingleLoop):
         return kind in (Volume, FeatureLevel, Preview, Cluster)
 
     async def reconcile(self) -> None:
-        if levels.current(self._store.view()) < V0_5:
-            return
         pause = await self._store_reports()
         plan = await self._store.update(lambda tx: VolumePlan(tx, self._current, self._clock(), self._rng).run())
         for line in plan.events:
@@ -87,10 +82,8 @@ class VolumeLoop(SingleLoop):
         """Store the reports that are due, and drop those of removed nodes. Returns the seconds until the next one."""
         view, now = self._store.view(), asyncio.get_running_loop().time()
         self._free_at = {node_id: at for node_id, at in self._free_at.items() if at > now}
-        if self._level != levels.current(view):  # a higher level stores more of a report
-            self._level, self._unstored = levels.current(view), set(self._latest)
         sent = {node_id: self._latest[node_id] for node_id in sorted(self._unstored - self._free_at.keys())}
-        reports = {node_id: bounded(report, self._level) for node_id, report in sent.items()}
+        reports = {node_id: bounded(report) for node_id, report in sent.items()}
         changed = [node_id for node_id, report in reports.items() if report != report_of(view, node_id)]
         gone = [host.id for host in view.all(HostVolumes) if view.get(Node, host.id) is None]
 

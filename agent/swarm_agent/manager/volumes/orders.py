@@ -7,10 +7,8 @@ from collections.abc import Iterator
 from msgspec.structs import replace
 
 from swarm_agent.access import previews
-from swarm_agent.manager.control import levels
 from swarm_agent.manager.feeds import Feed
-from swarm_agent.model.levels import V0_5
-from swarm_agent.model.objects import FeatureLevel, Node, Service
+from swarm_agent.model.objects import Node, Service
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.volume.project_folders import images_of
 from swarm_agent.model.volume.volume_messages import (
@@ -34,10 +32,7 @@ from .records import LEAVING, active_tasks, by_name, has_whole_data, hostname, r
 _SURVEYED = (VolumeState.SEARCHING, VolumeState.AMBIGUOUS)
 
 
-def orders_for(view: Reader, node: Node) -> VolumeOrders | None:
-    """The node's orders; None below the feature level, because its report could not be stored."""
-    if levels.current(view) < V0_5:
-        return None
+def orders_for(view: Reader, node: Node) -> VolumeOrders:
     mine = sorted((it for it in view.find(Volume, node_id=node.id) if it.state not in LEAVING), key=lambda it: it.name)
     moves = [(it, it.move) for it in mine if it.move is not None]
     report = report_of(view, node.id)
@@ -159,4 +154,4 @@ def _inventory(host: HostVolumes | None) -> tuple[object, ...]:
     return marked, [it.id for it in report.set_aside], report.surveyed
 
 
-FEED = Feed(kinds=(Volume, HostVolumes, FeatureLevel), compute=orders_for, matters=_matters)
+FEED = Feed(kinds=(Volume, HostVolumes), compute=orders_for, matters=_matters)

@@ -7,14 +7,12 @@ from collections.abc import Iterable
 
 from msgspec.structs import replace
 
-from swarm_agent.manager.control import levels
 from swarm_agent.manager.orchestrator.tasks import replicas_of
 from swarm_agent.manager.predicates import is_live, node_is_lost, occupies_node
 from swarm_agent.manager.scheduler.pins import StoreLedger
 from swarm_agent.model.backup.backups import BackupState
 from swarm_agent.model.errors import FailedPrecondition, InvalidArgument, NotFound
 from swarm_agent.model.ids import new_id
-from swarm_agent.model.levels import V0_5
 from swarm_agent.model.objects import Node, Service, Task
 from swarm_agent.model.volume.volume_labels import NAME, is_per_slot, local_mounts, mounts_of, name_of
 from swarm_agent.model.volume.volume_messages import DataOrigin, Found, Marker, MarkerState, VolumeReport
@@ -182,9 +180,8 @@ def replace_data(
     """Make other data the volume's current data, and create the record if there is none. The tasks stop, the node
     installs the data, and the state becomes READY. The former data is set aside and never deleted.
 
-    Raises InvalidArgument, NotFound (node), FailedPrecondition (level, move, removal).
+    Raises InvalidArgument, NotFound (node), FailedPrecondition (move, removal).
     """
-    levels.require(tx, V0_5, "a managed volume")
     if not NAME.fullmatch(name):
         raise InvalidArgument(f"{name!r} is not a volume name: use 2 to 255 letters, digits and the characters _.-")
     if tx.get(Node, node_id) is None:

@@ -8,7 +8,6 @@ from typing import TypeVar
 from msgspec.structs import replace
 
 from swarm_agent.model.base import encode_stored
-from swarm_agent.model.levels import CURRENT, V0_9
 from swarm_agent.model.volume.volume_labels import MAX_REPORTED, NAME
 from swarm_agent.model.volume.volume_messages import Found, MoveProgress, SetAside, VolumeReport
 
@@ -23,9 +22,9 @@ MAX_VOLUME_BYTES, MAX_LIST_BYTES = 600_000, 150_000
 """The encoded size of the list of volumes, and of each other list. Together they fit into one log entry."""
 
 
-def bounded(report: VolumeReport, level: int = CURRENT) -> VolumeReport:
+def bounded(report: VolumeReport) -> VolumeReport:
     """The report without malformed entries, and with long texts and lists cut."""
-    volumes = (_found(it, level) for it in report.volumes if NAME.fullmatch(it.name) and _has_valid_marker(it))
+    volumes = (_found(it) for it in report.volumes if NAME.fullmatch(it.name) and _has_valid_marker(it))
     return VolumeReport(
         volumes=_fitting(volumes, MAX_VOLUME_BYTES),
         set_aside=_fitting(_set_aside(it) for it in report.set_aside if NAME.fullmatch(it.name)),
@@ -53,8 +52,8 @@ def _has_valid_marker(found: Found) -> bool:
     return marker is None or (0 <= marker.generation < 2**32 and len(marker.id + marker.sealed_by) <= MAX_ID)
 
 
-def _found(it: Found, level: int) -> Found:
-    writers = it.writers[:MAX_WRITERS] if level >= V0_9 else []
+def _found(it: Found) -> Found:
+    writers = it.writers[:MAX_WRITERS]
     containers = [name[:MAX_ID] for name in it.containers[:3]]
     return replace(
         it,

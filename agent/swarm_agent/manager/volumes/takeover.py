@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from swarm_agent.manager.control import levels
-from swarm_agent.model.levels import V0_6
 from swarm_agent.model.objects import Node, Task
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.volume.kept_folders import covers, is_kept
@@ -15,8 +13,6 @@ from swarm_agent.store.view import Reader
 
 def predecessors(view: Reader, waiting: Iterable[Task]) -> dict[str, Task]:
     """By the name of a kept folder's volume: the last task that ran in the same slot, if it had no mount there."""
-    if levels.current(view) < V0_6:
-        return {}
     found = {}
     for task in waiting:
         for name, mount in mounts_of(task).items():

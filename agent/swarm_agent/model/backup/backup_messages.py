@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import msgspec
 
-from swarm_agent.model import levels
 from swarm_agent.model.message import SessionMessage
 from swarm_agent.model.transfers import Source
 
@@ -76,10 +75,6 @@ class BackupOrders(SessionMessage, frozen=True, tag="backup-orders"):
 
     orders: list[JobOrder] = []
     grants: list[RepositoryGrant] = []
-
-    @property
-    def needs(self) -> int:
-        return levels.V0_5
 
 
 class PartResult(msgspec.Struct, frozen=True, kw_only=True):

@@ -21,7 +21,7 @@ MAX_LISTED = 200
 
 
 CLUSTER = "cluster"
-"""The repository that the hosts keep themselves (docs/design/backups.md). From level 4 on."""
+"""The repository that the hosts keep themselves (docs/design/backups.md)."""
 
 STATE = "_state"
 """The id and the name under which the cluster's own state is backed up. No volume can have that name."""
@@ -41,7 +41,7 @@ class BackupPlan(Object, frozen=True):
     command: str = ""
     targets: list[str] = []
     max_pause: int = MAX_PAUSE_DEFAULT  # nanoseconds
-    has_default_keep: bool = False  # `keep` follows the setting of default backups. From level 8 on.
+    has_default_keep: bool = False  # `keep` follows the setting of default backups.
 
 
 class BackupCause(enum.StrEnum):
@@ -63,11 +63,11 @@ class Snapshot(Object, frozen=True):
     series: str = ""  # see BackupState.series
     generation: int = 0
     job: str = ""  # equal for volumes that were saved during one pause
-    # The host whose own disk has it; "" if none does. None: not known. From level 4 on, and only for a folder.
+    # The host whose own disk has it; "" if none does. None: not known. Only for a folder.
     hostname: str | None = None
     number: int = 0  # above those of all earlier backups in the repository; 0 below level 5
-    offsite: bool = False  # it is in the off-site copy, with another id than at its source. From level 5 on.
-    repository: str = ""  # the former repository that has it; "" is the present one. From level 5 on.
+    offsite: bool = False  # it is in the off-site copy, with another id than at its source.
+    repository: str = ""  # the former repository that has it; "" is the present one.
     cause: BackupCause = BackupCause.UNKNOWN
 
     @property
@@ -110,18 +110,18 @@ class Job(Object, frozen=True):
     may_create: bool = False  # the repository may be missing; a backup then creates it
     number: int = 0  # the least `Snapshot.number` of a backup; 0: it gets none
     cause: BackupCause = BackupCause.UNKNOWN  # of a backup
-    hold: str = ""  # the job of a backup that this one must not expire, because a fetch needs it. From level 6 on.
-    expire_now: bool = False  # a backup applies the plan's `keep` without any grace period. From level 6 on.
+    hold: str = ""  # the job of a backup that this one must not expire, because a fetch needs it.
+    expire_now: bool = False  # a backup applies the plan's `keep` without any grace period.
     container_id: str = ""  # where a backup's command runs
     snapshot: Snapshot | None = None  # what a restore reads
     to: str = ""  # the new volume that a restore creates; "" replaces this one's data
     recovery: bool = False  # a restore because the owner or its data is lost
     repository: str = ""  # see Snapshot.repository
     committed: bool = False  # the restored data is the volume's new generation, and the host installs it
-    # For a restore of several volumes together (manager/backups/set_restores.py). From level 6 on.
+    # For a restore of several volumes together (manager/backups/set_restores.py).
     partner_jobs: dict[str, str] = {}  # by volume id
     is_downloaded: bool = False
-    for_preview: bool = False  # a restore that fills a preview. From level 7 on.
+    for_preview: bool = False  # a restore that fills a preview.
     # For a repository in the cluster. These nodes admit the job's host to it.
     holders: list[str] = []  # the other nodes that have a copy
     keepers: list[str] = []  # the nodes that may take the second copy, best first
@@ -227,7 +227,7 @@ class BackupSearch(Object, frozen=True):
 
 
 class OffsiteCopy(Object, frozen=True):
-    """What the leader knows of one off-site repository. From level 5 on.
+    """What the leader knows of one off-site repository.
 
     The fields record events; `phase_of` in manager/backups/offsite.py derives the phase from them. The invariant:
 
@@ -276,13 +276,13 @@ class BackupState(Stored, frozen=True):
     outcomes: list[JobOutcome] = []  # of the last few jobs, newest first
     snapshots: list[Snapshot] = []  # newest first
     listed_at: str = ""
-    former: list[FormerRepository] = []  # from level 5 on, like the next two
+    former: list[FormerRepository] = []
     search: BackupSearch | None = None
     restored_from: str = ""  # the job of the backup that last replaced the volume's data; retention spares it
-    former_keep: FormerKeep | None = None  # from level 6 on, like the next two
+    former_keep: FormerKeep | None = None
     restored_generation: int = 0  # the one that `restored_from` became
     saved_with: list[str] = []  # the ids of the other volumes of its last backup job
-    # See manager/backups/passwords.py. From level 5 on.
+    # See manager/backups/passwords.py.
     password_is_new: bool = False  # no job has begun to test it
     password_refused: bool = False
     former_password: str = ""  # the secret that opened the repository before
@@ -292,7 +292,7 @@ class BackupState(Stored, frozen=True):
     copy_error: str = ""  # why they are not where they belong
     copy_at: str = ""  # no copy job starts before this time
     offsite: OffsiteCopy | None = None
-    # For the state: its digest when the last backup was requested (manager/backups/state_changes.py). From level 6 on.
+    # For the state: its digest when the last backup was requested (manager/backups/state_changes.py).
     changes: str = ""
 
     def find_last_time(self, last: Snapshot | None, listed: Iterable[Snapshot]) -> str:

@@ -1,4 +1,4 @@
-"""Default backups: the stored setting, and the JSON of /swarm-agent/v1/default-backups. From level 8 on.
+"""Default backups: the stored setting, and the JSON of /swarm-agent/v1/default-backups.
 
 GET     DefaultBackupsReport; while they are off, it says what they would cover
 POST    DefaultBackupsRequest → DefaultBackupsReport

@@ -5,7 +5,7 @@
     DELETE offsite                                          swarmctl offsite off
     POST   offsite/sync   SyncRequest                       swarmctl offsite sync, resume
 
-After a POST, a client polls the first path until no copy is `Busy`. From level 5 on.
+After a POST, a client polls the first path until no copy is `Busy`.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ class Offsite(Stored, frozen=True):
     claimed_at: str = ""  # a later backup of another writer means that two clusters use the repository
     paused: bool = False  # after a restore: the former cluster may still run
     round: int = 0  # counts the requests to copy and check everything
-    append_only: bool = False  # the keys may not delete backups, so the cluster expires none there. From level 6 on.
+    append_only: bool = False  # the keys may not delete backups, so the cluster expires none there.
 
 
 class OffsiteRequest(Object, frozen=True):

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import msgspec
 
-from swarm_agent.model import levels
 from swarm_agent.model.message import SessionMessage
 from swarm_agent.model.objects import Config, Node, Secret, Task
 
@@ -38,10 +37,6 @@ class ProofOrders(SessionMessage, frozen=True, tag="proof-orders"):
 
     orders: list[ProofOrder] = []
 
-    @property
-    def needs(self) -> int:
-        return levels.V0_7
-
 
 class ProofResult(msgspec.Struct, frozen=True):
     """See `ProofOutcome`."""
@@ -62,7 +57,3 @@ class ProofProgress(msgspec.Struct, frozen=True):
 
 class ProofReport(SessionMessage, frozen=True, tag="proof-report"):
     proofs: list[ProofProgress] = []
-
-    @property
-    def needs(self) -> int:
-        return levels.V0_7

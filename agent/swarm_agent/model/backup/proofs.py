@@ -106,7 +106,7 @@ class ProofOutcome(Object, frozen=True):
 
 
 class ProofState(Stored, frozen=True):
-    """The proofs of one volume's backups. It has the id of their `BackupState`. From level 5 on."""
+    """The proofs of one volume's backups. It has the id of their `BackupState`."""
 
     KIND: ClassVar[str] = "backup proof"
 

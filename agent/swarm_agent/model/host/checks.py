@@ -10,7 +10,6 @@ import enum
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from swarm_agent.model import levels
 from swarm_agent.model.message import SessionMessage
 from swarm_agent.model.objects import Fault, Node
 from swarm_client.rules.words import to_one_line
@@ -33,10 +32,6 @@ class CheckReport(SessionMessage, frozen=True, tag="checks"):
 
     faults: list[Fault] = []
     pending: list[str] = []
-
-    @property
-    def needs(self) -> int:
-        return levels.V0_7
 
 
 class Effect(enum.IntEnum):

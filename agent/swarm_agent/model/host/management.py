@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgspec
 
 from swarm_agent.model.base import redacted_repr
-from swarm_agent.model.levels import V0_4
+from swarm_agent.model.levels import LOWEST
 from swarm_agent.model.objects import Task
 from swarm_agent.model.report.host_use import HostUse
 
@@ -20,7 +20,7 @@ class CertificateRequest(msgspec.Struct, frozen=True, kw_only=True):
     csr: str  # PEM
     availability: str = "active"
     hostname: str = ""
-    level: int = V0_4  # the agent's feature level; releases before 0.5 send none
+    level: int = LOWEST  # the agent's feature level
     host_uses: list[HostUse] = []
     cannot_encrypt: str = ""  # why the host has no WireGuard
     data_path: str = ""  # the address of its containers' traffic

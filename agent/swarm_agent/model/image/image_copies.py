@@ -12,7 +12,6 @@ from typing import ClassVar
 
 import msgspec
 
-from swarm_agent.model import levels
 from swarm_agent.model.message import SessionMessage
 from swarm_agent.model.objects import Stored
 from swarm_client.rules.preview_names import SEPARATOR
@@ -54,17 +53,13 @@ class ImageOrders(SessionMessage, frozen=True, tag="image-orders"):
 
     needed: list[str] = []
     keep: dict[str, str] = {}
-    previewed: list[str] = []  # the keys of the build repositories of projects with previews; from level 7 on
+    previewed: list[str] = []  # the keys of the build repositories of projects with previews
     previews: list[str] = []  # and those of their present previews
 
     def is_abandoned(self, repository: str) -> bool:
         """Return whether a repository has the builds of a preview that no longer exists."""
         project, separator, _ = repository.partition(SEPARATOR)
         return bool(separator) and key_of(project) in self.previewed and key_of(repository) not in self.previews
-
-    @property
-    def needs(self) -> int:
-        return levels.V0_6
 
 
 class ObservedImage(msgspec.Struct, frozen=True):
@@ -84,7 +79,3 @@ class ImageReport(SessionMessage, frozen=True, tag="image-report"):
     found: dict[str, ObservedImage] | None = None
     spares: frozenset[str] = frozenset()
     errors: dict[str, str] = {}
-
-    @property
-    def needs(self) -> int:
-        return levels.V0_6

@@ -1,4 +1,4 @@
-"""What the cluster has seen of the tags that its services are pinned to. From level 8 on. Below /swarm-agent/v1/:
+"""What the cluster has seen of the tags that its services are pinned to. Below /swarm-agent/v1/:
 
 GET  images/tags?stack=NAME         TagReport
 POST images/tags/check?stack=NAME   asks the registries now; TagReport

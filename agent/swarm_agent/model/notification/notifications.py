@@ -30,7 +30,7 @@ class AlertReceiver(Stored, frozen=True):
 
     alerts: dict[str, Alert] = {}
     error: str = ""  # of the last attempt
-    outdated_at: str = ""  # when it last got the list of outdated images; from level 8 on
+    outdated_at: str = ""  # when it last got the list of outdated images
 
     @property
     def has_refused(self) -> bool:

@@ -1,7 +1,7 @@
 """What the leader and the routers tell each other about the *answer check* of a new version.
 
 The leader names the tasks to probe, and those that must get no visitors. Routers report what they have seen.
-The leader decides (manager/orchestrator/verdicts.py). An agent of level 6 ignores the fields of level 7.
+The leader decides (manager/orchestrator/verdicts.py).
 """
 
 from __future__ import annotations
@@ -13,7 +13,6 @@ from typing import Annotated
 import msgspec
 from msgspec.structs import replace
 
-from swarm_agent.model import levels
 from swarm_agent.model.base import Object
 from swarm_agent.model.message import SessionMessage
 from swarm_agent.model.objects import AnswerCheck, Service
@@ -118,7 +117,6 @@ class ProbeReply(Object, frozen=True):
     seconds: Count = 0
     port: Count = 0
     has_passed: bool = False  # now or earlier
-    # From level 7 on:
     tally: Tally = Tally()  # of the latest probes, without a new version's warm-up
     overdue: bool = False  # the next answer takes unusually long
     flaw: Flaw | None = None
@@ -152,13 +150,11 @@ class AnswerCheckOrder(Object, frozen=True):
     new: tuple[str, ...] = ()
     old: tuple[str, ...] = ()
     counts: bool = False
-    # From level 7 on:
     old_probes: tuple[TaskProbe | None, ...] = ()  # the old version's counterpart of each probe
     routes: tuple[ProbeRoute, ...] = ()
     old_routes: tuple[ProbeRoute, ...] = ()
     of_site: bool = False  # the tasks are `old` before the deployment, and `new` after it
     baseline: tuple[ProbeReply, ...] = ()  # the replies to `old_probes`, if they were recorded earlier
-    # From level 8 on:
     fails_at_400: bool = False  # that status fails a probe, whatever an old version has answered
 
     @property
@@ -179,15 +175,15 @@ class AnswerFindings(Object, frozen=True):
     burst: Tally = Tally()  # the worst few seconds of `new`, without the excused failures
     new_silence: Silence = Silence()
     old_silence: Silence = Silence()  # at the check's start
-    watched: Count = 0  # seconds that the counts cover since the proxy has had a new task; from level 7 on
-    counted: bool = False  # the counters have been read; from level 7 on
-    disturbed: Tally = Tally()  # of a site: all requests since its service is `disturbed`; from level 8 on
+    watched: Count = 0  # seconds that the counts cover since the proxy has had a new task
+    counted: bool = False  # the counters have been read
+    disturbed: Tally = Tally()  # of a site: all requests since its service is `disturbed`
 
 
 class AnswerCheckOrders(SessionMessage, frozen=True, tag="trials"):
     """To a router: all checks, and the ids of the tasks that must get no visitors.
 
-    `disturbed`: the tasks of each service whose stack is in the middle of a release, from level 8 on. Their requests
+    `disturbed`: the tasks of each service whose stack is in the middle of a release. Their requests
     say nothing about the version that is known to work. `unfinished`: the services whose stack's last release has not
     succeeded. Once it has, the past requests are those of an earlier version."""
 
@@ -196,19 +192,11 @@ class AnswerCheckOrders(SessionMessage, frozen=True, tag="trials"):
     disturbed: dict[str, tuple[str, ...]] = {}
     unfinished: tuple[str, ...] = ()
 
-    @property
-    def needs(self) -> int:
-        return levels.V0_8
-
 
 class AnswerReport(SessionMessage, frozen=True, tag="trial-report"):
     """From a router: its findings by `AnswerCheckOrder.id`."""
 
     findings: dict[str, AnswerFindings] = {}
-
-    @property
-    def needs(self) -> int:
-        return levels.V0_8
 
 
 def is_failure(status: int) -> bool:
@@ -332,7 +320,6 @@ def recall_old_version(service: Service) -> Service:
     return replace(service, spec=spec)
 
 
-def list_old_probes(service: Service, level: int) -> tuple[TaskProbe | None, ...]:
-    """Return what the old tasks are asked for each of `list_probes`. A router of level 6 asks both versions alike."""
-    probes = list_probes(service)
-    return pair_probes(probes, list_probes(recall_old_version(service))) if level >= levels.V0_9 else probes
+def list_old_probes(service: Service) -> tuple[TaskProbe | None, ...]:
+    """Return what the old tasks are asked for each of `list_probes`."""
+    return pair_probes(list_probes(service), list_probes(recall_old_version(service)))

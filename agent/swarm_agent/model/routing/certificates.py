@@ -59,7 +59,7 @@ class AcmeOrder(Object, frozen=True):
     private_key: str
     url: str = ""  # "" until the CA has accepted the order
     failures: int = 0  # attempts that could not finish it
-    setback: str = ""  # why a validation of this attempt has failed that the CA will repeat; from feature level 5
+    setback: str = ""  # why a validation of this attempt has failed that the CA will repeat
 
     def __repr__(self) -> str:
         return f"AcmeOrder({self.url})"

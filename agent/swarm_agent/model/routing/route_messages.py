@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import enum
 
-from swarm_agent.model import levels
 from swarm_agent.model.base import Object
 from swarm_agent.model.message import SessionMessage
 
@@ -102,10 +101,10 @@ class RouteTable(Object, frozen=True):
     access_log: bool = False
     own_proxies: tuple[OwnProxy, ...] = ()
     stopped: tuple[str, ...] = ()  # ids of the services with no replicas; their requests do not wait for a task
-    stacks: Pairs | None = None  # each service's id and stack; None below level 6, where routers keep no requests
-    error_pages: Pairs = ()  # each config's id and text; needs level 6
-    maintenance: tuple[MaintenanceOrder, ...] = ()  # needs level 6
-    withheld: tuple[str, ...] = ()  # ids of the tasks whose version has other routes (versions.py); needs level 7
+    stacks: Pairs | None = None  # each service's id and stack; None in a table that a router before 0.8 has saved
+    error_pages: Pairs = ()  # each config's id and text
+    maintenance: tuple[MaintenanceOrder, ...] = ()
+    withheld: tuple[str, ...] = ()  # ids of the tasks whose version has other routes (versions.py)
 
     def name_services(self) -> dict[str, tuple[str, str]]:
         """Return the stack and the name of each service, by id."""
@@ -142,16 +141,8 @@ class Routes(SessionMessage, frozen=True, tag="routes"):
 
     table: RouteTable | None = None
 
-    @property
-    def needs(self) -> int:
-        return levels.V0_5
-
 
 class RouterNews(SessionMessage, frozen=True, tag="router"):
     """From a router."""
 
     report: RouterReport
-
-    @property
-    def needs(self) -> int:
-        return levels.V0_5

@@ -60,9 +60,9 @@ class RouteRules(Object, frozen=True):
     headers: Pairs = ()  # of responses; an empty value removes one
     sign_in: str = ""  # where a browser goes when `forward_auth` answers 401
     pass_preflight: bool = False  # CORS preflights skip `basic_auth` and `forward_auth`
-    outer_prefix: str = ""  # with `strip_path`: strip only this path of a route above; needs level 6
-    compress: bool = False  # needs level 6
-    error_page: str = ""  # the name of a config; needs level 6
+    outer_prefix: str = ""  # with `strip_path`: strip only this path of a route above
+    compress: bool = False
+    error_page: str = ""  # the name of a config
 
     def select_stripped_prefix(self, path: str) -> str:
         """The start of a route's path that the task does not get."""

@@ -20,7 +20,6 @@ from urllib.parse import urlsplit
 
 from msgspec.structs import replace
 
-from swarm_agent.model import levels
 from swarm_agent.model.base import Object
 from swarm_agent.model.objects import Node
 
@@ -186,18 +185,6 @@ class Routing(Object, frozen=True):
         return {route.listener: (route.port, route.protocol) for route in self.routes if route.rules.needs_tasks}
 
 
-def level_of(name: str, text: str) -> int:
-    """The feature level that a service's label needs. An older router would serve the route without its rules."""
-    further = _FURTHER.fullmatch(name)
-    option = PREFIX + further[2] if further else name
-    if option in (COMPRESS, ERROR_PAGE):
-        return levels.V0_8
-    if option in (FORWARD_AUTH_SIGN_IN, PASS_PREFLIGHT):
-        return levels.V0_7
-    is_old = name in (HOST, PATH, PORT, CERTIFICATE) or (name == PROTOCOL and text != "https")
-    return levels.V0_5 if is_old or not name.startswith(PREFIX) else levels.V0_6
-
-
 def read_routing(labels: Mapping[str, str]) -> Routing | None:
     """What a service's labels ask for; None if they ask for no name. Raises ValueError."""
     groups = _by_route(labels)
@@ -256,19 +243,6 @@ def _find_outer_route(inner: DeclaredRoute, host: str, routes: Sequence[Declared
     serving = exact or [route for route in above if wildcard_of(host) in route.hosts]
     peers = [route for route in serving if route.port == inner.port and route.rules.needs_tasks]
     return max(peers, key=lambda route: len(route.path), default=None)
-
-
-def fit_to_level(wanted: Routing, level: int) -> Routing:
-    """The routes as a cluster of this level serves them. An older router would strip an inner route's whole path."""
-    if level >= levels.V0_8:
-        return wanted
-    return replace(wanted, routes=tuple(map(_drop_outer_prefix, wanted.routes)))
-
-
-def _drop_outer_prefix(route: DeclaredRoute) -> DeclaredRoute:
-    if not route.rules.outer_prefix:
-        return route
-    return replace(route, rules=replace(route.rules, strip_path=False, outer_prefix=""))
 
 
 def _own_guards(values: dict[str, Any]) -> dict[str, Any]:

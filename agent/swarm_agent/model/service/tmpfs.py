@@ -8,9 +8,8 @@ from __future__ import annotations
 
 import re
 
-from swarm_agent.model.specs import Mount, TaskSpec, TmpfsOptions
+from swarm_agent.model.specs import Mount, TmpfsOptions
 
-_OF_SWARM = {"exec", "noexec"}
 _OPTION = re.compile(
     r"defaults|r[ow]|a?sync|dirsync|(no)?(exec|suid|dev|mand|(dir|rel|strict)?atime)|r?(private|shared|slave|unbindable)"
     r"|[ug]id=[0-9]+|mode=[0-7]+|size=[0-9]+[kKmMgGtT%]?|nr_(inodes|blocks)=[0-9]+[kKmMgG]?|mpol=[a-z_=]+(:[0-9-]+)?"
@@ -37,8 +36,3 @@ def mount_data(mount: Mount) -> str:
     if given.size_bytes:
         settings.append(f"size={given.size_bytes}")
     return ",".join([*settings, *options_of(mount)])
-
-
-def beyond_swarm(task: TaskSpec) -> set[str]:
-    """The options that no worker below feature level 5 can apply."""
-    return {option for mount in task.container.mounts for option in options_of(mount)} - _OF_SWARM

@@ -96,19 +96,19 @@ class Deployment(Stored, frozen=True):
     result: DeploymentResult = always(lambda: DeploymentResult.RUNNING)
     restores: int = always(int)  # of a rollback: the deployment's number
     kept: bool = always(bool)
-    whole: bool = False  # it has not succeeded, but has left no mix of two releases; from level 7 on
-    aftermath: Aftermath | None = None  # from level 8 on
+    whole: bool = False  # it has not succeeded, but has left no mix of two releases
+    aftermath: Aftermath | None = None
     images: list[str] = always(list)  # that its services need, while it is kept
-    source: ProjectSource | None = None  # from level 5 on
-    lineage: CommitLineage | None = None  # from level 5 on
-    backups: list[DeploymentBackup] = []  # from level 5 on
-    inputs: DeploymentInputs | None = None  # from level 6 on
-    evidence: dict[str, str] = {}  # by service, or for the site: what its check of answers has seen; from level 6 on
-    allowed: dict[str, str] = {}  # the fact of each waived finding, by KIND:SUBJECT; from level 7 on
-    failed_images: list[str] = []  # that it has tried in vain, or as a rollback has withdrawn; from level 8 on
-    repeats: list[int] = []  # the deployments with the same services whose place it has taken; from level 8 on
-    baseline: Baseline | None = None  # after the end, only if the next entry is to take it; from level 7 on
-    site: SiteCheck | None = None  # while it runs; from level 7 on
+    source: ProjectSource | None = None
+    lineage: CommitLineage | None = None
+    backups: list[DeploymentBackup] = []
+    inputs: DeploymentInputs | None = None
+    evidence: dict[str, str] = {}  # by service, or for the site: what its check of answers has seen
+    allowed: dict[str, str] = {}  # the fact of each waived finding, by KIND:SUBJECT
+    failed_images: list[str] = []  # that it has tried in vain, or as a rollback has withdrawn
+    repeats: list[int] = []  # the deployments with the same services whose place it has taken
+    baseline: Baseline | None = None  # after the end, only if the next entry is to take it
+    site: SiteCheck | None = None  # while it runs
 
     @property
     def is_probed(self) -> bool:

@@ -13,7 +13,6 @@ from __future__ import annotations
 import enum
 from typing import ClassVar
 
-from swarm_agent.model import levels
 from swarm_agent.model.base import Object, always
 from swarm_agent.model.message import SessionMessage
 from swarm_agent.model.objects import Stored
@@ -96,7 +95,3 @@ class LogPurge(Stored, frozen=True):
 
 class LogOrders(SessionMessage, frozen=True, tag="log-orders"):
     purges: dict[str, str] = {}  # tokens by stack
-
-    @property
-    def needs(self) -> int:
-        return levels.V0_8

@@ -34,7 +34,7 @@ class PreviewSettings(Object, frozen=True):
     memory: int = always(int)  # bytes for each service
     certificates: int = always(int)  # new names in a week
     allow: list[str] = always(list)  # as in a Grant
-    isolated: bool | None = None  # only internal networks; None: with a seed. True needs level 8, and False level 9.
+    isolated: bool | None = None  # only internal networks; None: with a seed. False needs level 9.
     login: bool | None = None  # all routes ask for the set-up's login; None: with a seed. From level 9 on.
 
 

@@ -1,4 +1,4 @@
-"""The *site check* of a deployment compares what a stack's routes answer before and after it. It needs level 7."""
+"""The *site check* of a deployment compares what a stack's routes answer before and after it."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ class SiteResult(Object, frozen=True):
     state: CheckState = always(lambda: CheckState.CHECKING)
     evidence: str = always(str)
     doubtful: bool = always(bool)
-    down: bool = False  # it has failed a probe, and not only some visitors; from level 8 on
+    down: bool = False  # it has failed a probe, and not only some visitors
 
 
 class SiteCheck(Object, frozen=True):

@@ -49,7 +49,7 @@ class VariableRecord(Stored, frozen=True):
 
 
 class VariableExpiry(Stored, frozen=True):
-    """Whether and when the variables of a stack expire; its name is the id (manager/variable_expiry.py). Level 7."""
+    """Whether and when the variables of a stack expire; its name is the id (manager/variable_expiry.py)."""
 
     KIND: ClassVar[str] = "variable expiry"
     index: int = 0  # of the log at the removal

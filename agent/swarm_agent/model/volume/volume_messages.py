@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import enum
 
-from swarm_agent.model import levels
 from swarm_agent.model.base import Object
 from swarm_agent.model.message import SessionMessage
 
@@ -54,7 +53,7 @@ class Found(Object, frozen=True):
     stamp: int = 0  # a count that rises over time within one generation (volumes/stamps.py)
     doubt: str = ""  # why the folder may not hold the latest data, although its marker fits
     beside: list[str] = []  # folders of running tasks, inside or around its own, that are anonymous volumes
-    writers: list[ForeignWriter] = []  # stored from level 7 on
+    writers: list[ForeignWriter] = []
 
 
 class SetAside(Object, frozen=True):
@@ -115,8 +114,8 @@ class DataOrigin(enum.StrEnum):
     EMPTY = "empty"  # a new volume; an existing one is set aside
     COPY = "copy"  # the staging folder or set-aside copy `copy_id`; an existing volume is set aside
     RESTORE = "restore"  # like COPY, but `copy_id` is the folder of a restore job (backups.py)
-    FORMER = "former"  # the data of the generation `former`, in the engine or set aside; from level 4 on
-    ANONYMOUS = "anonymous"  # what the container `copy_id` has in a kept folder (kept_folders.py); from level 4 on
+    FORMER = "former"  # the data of the generation `former`, in the engine or set aside
+    ANONYMOUS = "anonymous"  # what the container `copy_id` has in a kept folder (kept_folders.py)
 
 
 class Own(Object, frozen=True):
@@ -196,7 +195,3 @@ class VolumeOrders(SessionMessage, frozen=True, tag="volume-orders"):
     dispose: list[Dispose] = []
     discard: list[str] = []  # ids of set-aside copies to delete
     surveys: list[Survey] = []
-
-    @property
-    def needs(self) -> int:
-        return levels.V0_5

@@ -34,7 +34,7 @@ KIND_MASK = TAG_MASK | PUBLISHED_BIT | VIP_BIT  # tells the three forms apart; n
 PUBLISHED_MARK = f"{PUBLISHED_BIT:#x}/{KIND_MASK:#x}"  # value and mask, for iptables
 VIP_MARK = f"{VIP_BIT:#x}/{KIND_MASK:#x}"
 HOST_MARK = f"{HOST_TAG:#x}/{TAG_MASK:#x}"
-NO_MARK = "0x0/0xffffc000"  # fits none of our marks, nor a mark of an agent before 0.5
+NO_MARK = "0x0/0xffffc000"  # fits none of our marks
 BALANCED_MASK = 0xFFFF  # the two bits above, and with IPVS the number of the port or VIP (ipvs_balancer.py)
 
 DNS_PORT = 7953
@@ -45,7 +45,7 @@ PUBLISH_TABLE = TABLE_BASE
 VIP_TABLE = TABLE_BASE + 0x10000  # with IPVS: routes VIPs to this host
 LOCAL = "local"  # instead of a gateway: the route leads to this host itself
 UNREACHABLE = "unreachable"  # instead of a gateway: the route refuses its packets, and has no link
-RULE_PRIORITY = 1074  # of our first rule: after "local" (0) and the rules of agents before 0.5, before "main" (32766)
+RULE_PRIORITY = 1074  # of our first rule: after "local" (0), before "main" (32766)
 RULE_PRIORITIES = 5  # how many priorities our rules take from there on (routing.py)
 LAST_PRIORITY = 32800  # after "default" (32767)
 IPV6_MTU = 1280  # the kernel removes IPv6, and its settings, from a link with a lower MTU

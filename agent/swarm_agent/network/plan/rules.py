@@ -19,9 +19,6 @@ address. The links have route_localnet=1 so that ports work on 127.0.0.1; raw ru
 
 Every packet of the host passes the built-in chains of raw, mangle and filter. So the jumps from there have matches that
 keep other traffic out of our chains. The jumps of one built-in chain may stand in any order.
-
-Agents up to 0.4 recognize a jump by its target alone, and would keep our match after a downgrade. So a jump with a
-narrower match than theirs needs a target that they do not use.
 """
 
 from __future__ import annotations
@@ -124,11 +121,9 @@ def _mangle_table(entry_hosts: list[tuple[str, int]], task_ports: Iterable[TaskP
     return {
         ("mangle", "SWARM-MARKED"): (
             "-m connmark --mark 0x0/0xffff0000 -g SWARM-FRONT",
-            "-m connmark --mark 0x0/0xffff -j SWARM-UPGRADE",
             f"! -i {MESH_LINK} {_FROM_HOST} -m conntrack --ctdir REPLY "
             f"-j CONNMARK --restore-mark --nfmask {HOST_MASK:#x} --ctmask {HOST_MASK:#x}",
         ),
-        **_upgrade_chains([number for _, number in entry_hosts]),
         ("mangle", "SWARM-HOSTS"): (*hosts, "-j SWARM-DOORS"),
         ("mangle", "SWARM-DOORS"): (
             *(
@@ -136,24 +131,6 @@ def _mangle_table(entry_hosts: list[tuple[str, int]], task_ports: Iterable[TaskP
                 for protocol, ip, number in sorted(task_ports)
             ),
             "-j DROP",
-        ),
-    }
-
-
-def _upgrade_chains(numbers: list[int]) -> dict[ChainKey, Chain]:
-    """Convert the marks of mesh connections that an agent before 0.5 accepted, with their next packet.
-
-    Those marks have the entry host's number in the upper half. So does the mark of Tailscale's own connections, but
-    these neither come from the tunnel nor lead from a container to another host.
-    """
-    return {
-        ("mangle", "SWARM-UPGRADE"): (
-            f"-i {MESH_LINK} -m conntrack --ctdir ORIGINAL -j SWARM-RENUMBER",
-            f"-i {BRIDGES} -m conntrack --ctdir REPLY -m addrtype ! --dst-type LOCAL -j SWARM-RENUMBER",
-        ),
-        ("mangle", "SWARM-RENUMBER"): tuple(
-            f"-m connmark --mark {number << 16:#x} -j CONNMARK --set-xmark {HOST_TAG | number:#x}/0xffffffff"
-            for number in numbers
         ),
     }
 

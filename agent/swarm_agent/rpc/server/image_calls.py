@@ -14,7 +14,6 @@ architecture has its own lookups and its own sources.
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import logging
 import time
 from collections.abc import Iterable
@@ -28,7 +27,7 @@ from swarm_agent.manager.image_sources import ImageSources, agreed
 from swarm_agent.manager.images import locations
 from swarm_agent.manager.volumes.orders import images_for
 from swarm_agent.model.backup.proofs import ProofState
-from swarm_agent.model.errors import FailedPrecondition, Forbidden
+from swarm_agent.model.errors import Forbidden
 from swarm_agent.model.image.image_copies import ImageRecord
 from swarm_agent.model.image.images import SHARING, ImageOffer, ImageRequest
 from swarm_agent.model.objects import Cluster, Node, Service, Task
@@ -107,8 +106,6 @@ class ImageCalls:
         cluster = view.all(Cluster)[0]
         if cluster.spec.labels.get(SHARING) == "off":
             return ImageOffer(reason=OFF)
-        if not cluster.row_key:
-            return ImageOffer(reason="a node has an older agent that cannot share images")
         if asked.spare:
             found = Lookup(record.image)
             chosen = [it for it in locations.ready(view, (*record.spares, *record.engines)) if it != node_id]
@@ -220,20 +217,16 @@ class ImageCalls:
         for node_id in node_ids:
             self._ordered.pop((reference, node_id), None)  # the newest order comes last
             self._ordered[reference, node_id] = ""
-            try:
-                if not leading(self._manager).send(node_id, GetImage(reference=reference)):
-                    self._ordered[reference, node_id] = "the node has no session with the leader"
-            except FailedPrecondition as error:  # its agent is too old
-                self._ordered[reference, node_id] = str(error)
+            if not leading(self._manager).send(node_id, GetImage(reference=reference)):
+                self._ordered[reference, node_id] = "the node has no session with the leader"
 
     def announce(self, needed: NeededImage, node_ids: Iterable[str]) -> None:
-        """Tell these nodes that a task with this image is likely to come. It skips those with an older agent."""
+        """Tell these nodes that a task with this image is likely to come."""
         now = time.monotonic()
         self._announced = {key: until for key, until in self._announced.items() if until > now}
         for node_id in node_ids:
-            with contextlib.suppress(FailedPrecondition):
-                if leading(self._manager).send(node_id, Prefetch(needed=needed)):
-                    self._announced[image_reference(needed.image), node_id] = now + ANNOUNCED_TTL
+            if leading(self._manager).send(node_id, Prefetch(needed=needed)):
+                self._announced[image_reference(needed.image), node_id] = now + ANNOUNCED_TTL
 
     def _is_granted(self, reference: str, node_id: str) -> bool:
         return (reference, node_id) in self._ordered or self._announced.get((reference, node_id), 0) > time.monotonic()

@@ -26,7 +26,7 @@ from swarm_agent.model import times
 from swarm_agent.model.errors import ClusterError
 from swarm_agent.model.notification.notifications import REFUSED, AlertReceiver
 from swarm_agent.model.notification.notify_settings import NotifySettings, ReceiverAddress
-from swarm_agent.model.objects import Cluster, FeatureLevel, Node
+from swarm_agent.model.objects import Cluster, Node
 from swarm_agent.status.previews import is_of_preview
 from swarm_agent.status.receivers import KIND
 from swarm_agent.status.schema import Problem
@@ -77,7 +77,7 @@ class _Delivery:
 
 class Notifier(SingleLoop):
     NAME = "notifications"
-    KINDS = (Cluster, FeatureLevel)
+    KINDS = (Cluster,)
 
     def __init__(self, manager: NotifyingManager, send: Send = sending.send) -> None:
         super().__init__(manager.store, retry=LOOK_EVERY)

@@ -69,7 +69,7 @@ ROWS = (
     ("A/manager/events.py", "ids_beside_swarm page_gateway"),
     ("A/manager/counts.py A/system/histogram.py", "web_routes_and_volumes"),
     ("A/manager/raft_roster.py", "managers"),
-    ("A/manager/gossip_keys.py A/manager/row_signing.py", "hostile_member"),
+    ("A/manager/gossip_keys.py", "hostile_member"),
     ("A/audit.py", "isolation"),
     ("A/usage/* A/*/usage*.py A/model/stack/usage.py A/worker/samples.py L/*/usage.py", "stats page_usage"),
     ("S/project/stats.py S/cluster/top.py P/modules/swarm_stats_info.py", "stats"),

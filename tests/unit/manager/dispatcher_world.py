@@ -9,7 +9,7 @@ from typing import Any
 import msgspec
 
 from swarm_agent.manager.dispatcher.dispatcher import Dispatcher
-from swarm_agent.model.objects import Cluster, Node, NodeDescription, Task, TaskStatus
+from swarm_agent.model.objects import AgentDescription, Cluster, Node, NodeDescription, Task, TaskStatus
 from swarm_agent.model.session import (
     Assignments,
     FromNode,
@@ -25,11 +25,14 @@ from swarm_agent.model.session import (
 from swarm_agent.model.specs import ConfigReference, ContainerSpec, SecretReference, TaskSpec
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import rfc3339
+from swarm_agent.pki.row_signatures import new_key
 from swarm_agent.store.store import Store
+from swarm_client.rules.levels import OLDEST
 from tests.memory_store import memory_store
 from tests.sim import virtual_time
 
 replace = msgspec.structs.replace
+AGENT = AgentDescription(version="0.10.0", feature_level=OLDEST)
 
 
 class Peer:
@@ -54,7 +57,7 @@ class Peer:
         self._to_leader.put_nowait(data)
 
     def hello(self, hostname: str = "host", advertise: str = "10.9.0.1") -> None:
-        self.say(Hello(description=NodeDescription(hostname=hostname), advertise=advertise))
+        self.say(Hello(description=NodeDescription(hostname=hostname, agent=AGENT), advertise=advertise))
 
     def report(self, task_id: str, state: TaskState, **status: Any) -> None:
         self.say(Statuses(updates=[TaskStatusUpdate(task_id, TaskStatus(state=state, **status))]))
@@ -140,7 +143,7 @@ def simulate(scenario: Any) -> None:
 
     async def main() -> None:
         world = World()
-        await world.create(Cluster(id="cluster", ca_cert="PEM", gossip_keys=["k1"]))
+        await world.create(Cluster(id="cluster", ca_cert="PEM", gossip_keys=["k1"], row_key=new_key()))
         await world.dispatcher.start()
         try:
             await scenario(world)

@@ -14,7 +14,6 @@ from collections.abc import Iterable
 
 from msgspec.structs import replace
 
-from swarm_agent.manager.ends.records import is_recording
 from swarm_agent.manager.reconcile.single_loop import BackgroundLoop
 from swarm_agent.model.errors import ClusterError
 from swarm_agent.model.objects import Task, TaskStatus
@@ -69,8 +68,6 @@ class Reports(BackgroundLoop):
             for node_id, task_id in part:
                 # A large batch takes many entries, so a newer report may have arrived since it began.
                 status = written[node_id, task_id] = self._waiting[node_id, task_id]
-                if status.end is not None and not is_recording(tx):
-                    status = replace(status, end=None)
                 task = tx.get(Task, task_id)
                 new = advance(task, node_id, status) if task is not None else None
                 if new is not None:

@@ -11,7 +11,7 @@ from functools import partial
 
 from swarm_client.api import caller
 from swarm_client.api.client import Client
-from swarm_client.api.errors import ClientError, Kind
+from swarm_client.api.errors import ClientError
 
 from . import short_names, ssh_addresses, swarmctl
 from .arguments import Commands, below
@@ -20,7 +20,6 @@ from .session import Session
 
 ON_HOSTS_ONLY = {
     "dns": "it asks that host's DNS server",
-    "snapshot restore": "that host's agent reads the file",
     "state restore": "that host's agent reads the file",
     "state pack": "it reads that host's disk",
     "state fetch": "it runs that host's restic",
@@ -66,7 +65,4 @@ def _run(name: str, command: Callable[..., None], session: Session) -> None:
     try:
         swarmctl.execute(client, arguments, console_for(sys.stdout))
     except ClientError as error:
-        if error.kind == Kind.UNKNOWN_ROUTE:
-            cause = f"{session.manager} runs an older release, which lacks `{name}`"
-            raise ClientError(cause, remedy="see `swarm upgrade`") from None
         raise ClientError(error.cause, "" if error.status else error.call, error.remedy) from None

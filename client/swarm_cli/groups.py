@@ -15,8 +15,8 @@ GROUPS = {
     "Adjust the cluster": ("route", "image", "rebalance", "update", "limits"),
     "Set up this machine": ("cluster", "docker", "completion"),
 }  # fmt: skip
-UNLISTED = ("dns", "members", "mesh", "snapshot")
-"""Earlier names, and verbs that look into one host. They work, but the help leaves them out."""
+UNLISTED = ("dns", "members", "mesh")
+"""Verbs that look into one host. They work, but the help leaves them out."""
 
 
 def grouped(commands: Commands) -> dict[str, dict[str, str]]:

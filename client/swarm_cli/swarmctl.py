@@ -31,7 +31,6 @@ from .cluster import (
     route,
     secret,
     state,
-    state_file,
     top,
     ui,
     volume,
@@ -85,7 +84,7 @@ def build_parser() -> argparse.ArgumentParser:
 def add_commands(commands: Commands) -> None:
     """Add all verbs. The command `swarm` adds them too, so they must also run on macOS."""
     for module in (
-        cluster, limits, top, image, route, state_file, state, offsite, network, encryption, volume, notify, ui,
+        cluster, limits, top, image, route, state, offsite, network, encryption, volume, notify, ui,
         access, secret, disk, default_backups,
     ):  # fmt: skip
         module.add_commands(commands)

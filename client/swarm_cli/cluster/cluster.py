@@ -11,11 +11,12 @@ from swarm_agent.model.errors import WAY_TO_QUORUM, split_code
 from swarm_agent.model.service.extensions import REBALANCE
 from swarm_cli.table import TextTable
 from swarm_cli.verbs import Commands, add_json, add_verb
+from swarm_client.api import levels
 from swarm_client.api.client import Client, join_path
 from swarm_client.api.errors import ClientError
 from swarm_client.api.objects import list_nodes
 from swarm_client.api.parts import image_of
-from swarm_client.api.schema import HistoryStep, RebalanceAnswer, Service
+from swarm_client.api.schema import HistoryStep, LevelReport, RebalanceAnswer, Service
 from swarm_client.operations.diagnosis import ProblemList, read_advice, read_problems
 from swarm_client.resources.cluster import read_membership, set_labels
 from swarm_client.resources.ends import read_explanation
@@ -114,9 +115,8 @@ def _show_state(client: Client, console: Console, swarm: dict[str, Any]) -> None
         console.print(f"node {swarm['NodeID']} at {swarm['NodeAddr']}")
     elif not swarm.get("ControlAvailable"):
         return
-    if levels := client.optional("/swarm-agent/v1/level"):
-        cluster_level = levels.get("Cluster") or "unknown"
-        console.print(f"feature level: cluster {cluster_level}, this host's agent {levels['Agent']}")
+    report: LevelReport = client.get(levels.PATH)
+    console.print(f"feature level: cluster {report['Cluster'] or 'unknown'}, this host's agent {report['Agent']}")
     if not swarm.get("ControlAvailable"):
         managers = ", ".join(peer["Addr"] for peer in swarm.get("RemoteManagers") or [])
         console.print(f"role: worker; managers: {managers}")

@@ -59,7 +59,6 @@ def on(
     """Show the volumes and the disk space that their backups need, ask, and turn default backups on.
 
     No task restarts. Keep a copy of the password outside the cluster."""
-    default_backups.require_level(client)
     is_first = not default_backups.read_status(client)["PasswordSecret"]
     if is_first and password_file is None:
         password_file = Path.home() / f"swarm-backups-{inspect_cluster(client)['ID'][:12]}.key"

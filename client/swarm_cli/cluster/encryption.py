@@ -44,8 +44,7 @@ def encryption(client: Client, console: Console, setting: str | None, timeout: i
 
     A change restarts no task and keeps open connections.
     """
-    if not (report := read_report(client)):
-        raise ClientError("this cluster's agent is too old to encrypt all traffic", remedy="run `swarm upgrade`")
+    report = read_report(client)
     if setting is not None:
         can_return, tell = not find_obstacles(report, ON), ignore if as_json else console.print
         if report["Setting"] != setting:
@@ -75,7 +74,7 @@ def encryption(client: Client, console: Console, setting: str | None, timeout: i
 
 
 def show_encryption(client: Client, console: Console) -> None:
-    """The lines of `status`, which lists the problems itself. An older agent has none."""
+    """The lines of `status`, which lists the problems itself. A manager without a leader has none."""
     if report := client.optional(PATH):
         _show(console, report)
 

@@ -26,8 +26,6 @@ from swarm_client.api.polling import FOREVER
 from swarm_client.api.schema import HostImage, ImageSafety
 from swarm_client.resources import image_copies, tags
 from swarm_client.resources.cluster import set_labels
-from swarm_client.resources.volumes import read_feature_level
-from swarm_client.rules import levels
 from swarm_client.rules.words import format_count, format_size, format_stamp
 
 ID = 12  # characters of an image's id that are shown
@@ -72,7 +70,6 @@ def outdated(client: Client, console: Console, now: bool, as_json: bool) -> None
     """List the services whose tag means another digest than they run, and those for which that is unknown.
 
     SINCE is when the cluster first saw a newer digest. `swarm deploy --pull` updates a project."""
-    tags.require_level(client, "`swarm image outdated`")
     report = tags.read_tags(client)
     has_new = report["IsDaily"] and any(it["Digest"] and not it["CheckedAt"] for it in report["Services"])
     if now or (has_new and caller.read_access_key(client).get("Role") != "view"):
@@ -103,11 +100,6 @@ def ls(client: Client, console: Console, image: str, as_json: bool) -> None:
 def copies(client: Client, console: Console, as_json: bool, without: str, wait: int) -> None:
     """List the images that services and kept deployments need and that no registry has. Two hosts keep a spare
     copy of each image outside Docker Engine, where a prune cannot delete it."""
-    if read_feature_level(client) < levels.IMAGE_COPIES:
-        console.print(
-            "[]" if as_json else "The cluster keeps no spare copies of images until all its hosts are upgraded."
-        )
-        return
     found = image_copies.await_copies(client, wait, without=without)
     if as_json:
         console.print_json(data=found)

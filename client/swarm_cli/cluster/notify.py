@@ -16,8 +16,6 @@ from swarm_cli.verbs import Commands, add_group, add_json, add_verb
 from swarm_client.api.client import Client
 from swarm_client.api.errors import ClientError, convert_error
 from swarm_client.resources.cluster import read_labels, set_labels
-from swarm_client.resources.volumes import require_release
-from swarm_client.rules import levels
 
 from .console import read_input
 
@@ -51,7 +49,6 @@ def set_addresses(client: Client, console: Console, file: str, after: str | None
     with convert_error(ValueError, file):
         addresses = read_addresses(data.decode(errors="replace"))
     labels = {label: text for label, text in ((AFTER, after), (NAME, name)) if text is not None}
-    require_release(client, levels.NOTIFICATIONS, "sending notifications")  # an older leader would ignore them
     if read_labels(client).get(SECRET):
         ask_on_terminal("Replace all present addresses? They cannot be read back.", yes)
     secret = f"notify-{secrets.token_hex(6)}"

@@ -6,7 +6,6 @@ from rich.console import Console
 
 from swarm_client.api.errors import ClientError
 from swarm_client.operations.diagnosis import ProblemList, is_error
-from swarm_client.rules import levels
 from swarm_client.rules.words import format_count, prefix_name
 
 WARNING, ERROR = "warning", "error"
@@ -20,8 +19,6 @@ def show_problems(found: ProblemList, console: Console) -> None:
         lines += [f"  {problem['reason']}"] if problem["reason"] else []
     if found.unknown:
         lines.append(f"the cluster's problems are unknown: {found.unknown}")
-    elif found.level < levels.HOST_CHECKS:
-        lines.append("engines, disks, clocks and links are checked only when all hosts run release 0.7 or later")
     if not found.problems and not found.unknown:
         lines.insert(0, "no problems")
     console.print("\n".join([*lines, ""]))

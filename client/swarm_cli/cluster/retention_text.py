@@ -12,11 +12,8 @@ from swarm_client.rules.words import format_count, parse_stamp
 
 def describe_expiry(outcome: Outcome, found: Backups) -> list[str]:
     """Return the lines that follow a manual backup. `found` is the list of the volume's backups."""
-    if outcome.snapshot is None or not outcome.snapshot.cause:
-        return [
-            "Until all hosts have release 0.8, a manual backup counts as a scheduled backup for the retention in "
-            "swarm.backup.keep."
-        ]
+    if outcome.snapshot is None:
+        return []
     lines = [f"Expired: {backup}" for backup in outcome.expired]
     if unnamed := outcome.expired_count - len(outcome.expired):
         lines.append(f"Expired: {format_count(unnamed, 'older backup')}")

@@ -259,8 +259,7 @@ def services(state: State, now: int, width: int = ALL, height: int = ALL) -> lis
 
 def _count(service: dict[str, Any]) -> Text:
     running, wanted = service["running"], service["wanted"]
-    completed, schedule = service.get("completed", 0), service.get("schedule", "")  # older agents send neither
-    activity = judge_activity(service["mode"], wanted, running, completed, schedule)
+    activity = judge_activity(service["mode"], wanted, running, service["completed"], service["schedule"])
     if activity not in (Activity.RUNNING, Activity.NOT_RUNNING, Activity.UNFINISHED):
         return Text(activity.value)
     return Text(f"{running}/{wanted}", "" if running >= wanted else "red")

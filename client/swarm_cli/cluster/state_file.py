@@ -15,17 +15,12 @@ from swarm_agent.store.snapshot import SnapshotError
 from swarm_agent.store.store import Store
 from swarm_cli.questions import add_yes, ask_to_overwrite
 from swarm_cli.table import TextTable
-from swarm_cli.verbs import Commands, add_group, add_verb
+from swarm_cli.verbs import Commands, add_verb
 from swarm_client.api.client import Client
 from swarm_client.api.errors import ClientError, convert_error
 from swarm_client.rules.words import format_count
 
 VARIABLE = "SWARMCTL_PASSPHRASE"
-
-
-def add_commands(commands: Commands) -> None:
-    summary = "the earlier name of `state save`, `check` and `restore`"
-    add_actions(add_group(commands, "snapshot", summary, f"This is {summary}."))
 
 
 def add_actions(actions: Commands) -> None:

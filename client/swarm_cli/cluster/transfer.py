@@ -28,8 +28,8 @@ from swarm_client.api.schema import Node
 from swarm_client.resources import backup_lists, volume_changes
 from swarm_client.resources.backup_jobs import Jobs
 from swarm_client.resources.cluster import read_membership
-from swarm_client.resources.volumes import list_managed_volumes, make_volume_path, read_backups, require_release
-from swarm_client.rules import backup_choice, levels
+from swarm_client.resources.volumes import list_managed_volumes, make_volume_path, read_backups
+from swarm_client.rules import backup_choice
 from swarm_client.rules.words import format_size
 
 from . import local_archives, placeholders
@@ -107,7 +107,6 @@ def import_(
         raise ClientError(f"{name!r} is not a volume name; the volume comes first, and then the folder")
     if source != local_archives.PIPE and not os.path.exists(source):
         raise ClientError(f"{source} does not exist")
-    require_release(client, levels.VOLUME_TRANSFERS, "this command")
     volumes = msgspec.convert(list_managed_volumes(client), list[VolumeInfo])
     volume = next((it for it in volumes if it.name == name), VolumeInfo(name=name))
     host = _host_for(client, volume, volumes, node)
@@ -217,7 +216,6 @@ def export(client: Client, name: str, target: str, max_pause: str) -> None:
     If tasks write to it, its host needs room for a copy, and the tasks pause briefly, as for a backup.
     """
     local_archives.check_target(target)
-    require_release(client, levels.VOLUME_TRANSFERS, "this command")
     local_archives.write(target, _download(client, name, max_pause=max_pause))
     if target != local_archives.PIPE:
         is_yours = local_archives.is_folder(target) and os.geteuid()
@@ -231,7 +229,6 @@ def dump(client: Client, name: str, snapshot: str) -> None:
     swarm volume dump shop_db | swarm exec db psql -U postgres
     """
     local_archives.check_target(local_archives.PIPE)
-    require_release(client, levels.VOLUME_TRANSFERS, "this command")
     temporary = f"{name[:200]}-dump-{secrets.token_hex(3)}"
     jobs = Jobs(client, tell=_aside().print)
     jobs.refresh_backups(name)

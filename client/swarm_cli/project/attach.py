@@ -27,7 +27,7 @@ from itertools import islice
 from swarm_cli.arguments import add_needless, positive
 from swarm_client.api.client import Client
 from swarm_client.api.errors import ClientError
-from swarm_client.resources.volumes import read_feature_level
+from swarm_client.api.levels import read_feature_level
 from swarm_client.rules import levels
 from swarm_client.transport.streams import PIECE, STDERR, STDOUT, SYSTEM, Stream, open_stream
 

@@ -22,7 +22,6 @@ from swarm_client.resources.volumes import make_volume_path
 def choose_backups(jobs: Jobs, service: Service, slot: int, term: str) -> dict[str, Backup]:
     """Return the backups of one replica's volumes, by name. Raises ClientError."""
     backup_lists.read_time(term)
-    backup_reads.require_level(jobs.client)
     spec = service["Spec"]
     mounts = local_mounts(msgspec.convert(spec["TaskTemplate"], TaskSpec))
     names = sorted({name_of(mount, spec["Name"], slot) for mount in mounts} - {""})

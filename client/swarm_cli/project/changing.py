@@ -115,7 +115,7 @@ class Changing:
     def recorded(self, success: str, origin: Origin) -> Iterator[Recorder]:
         """Make the block an entry of the history."""
         origin, state = replace(origin, user=identify_user()), self.state
-        recorder = Recorder(self._access.client, state.stack, state.level, origin, self.outcome.warnings, state.history)
+        recorder = Recorder(self._access.client, state.stack, origin, self.outcome.warnings, state.history)
         recorder.allowed = self._consent.waived
         with recorder.record_result(success):
             recorder.begin()

@@ -22,7 +22,6 @@ from swarm_client.project.plan_text import format_plan
 from swarm_client.resources import history, survey
 from swarm_client.resources.origins import Origin, limit_origin
 from swarm_client.resources.stack_variables import list_variables
-from swarm_client.rules import levels
 from swarm_client.rules.grants import LOST_GRANT
 from swarm_client.rules.variable_expiry import EXPIRY_NOTICE
 from swarm_client.rules.words import format_count
@@ -69,7 +68,7 @@ def down(session: Session, options: argparse.Namespace, output: Output) -> None:
     if options.forget and state.history:
         entries = format_count(len(state.history), "entry", "entries")
         plan.notes.append(f"The history is deleted: {entries}. No rollback is possible afterwards.")
-    if options.forget and state.level >= levels.KEPT_LOGS:
+    if options.forget:
         plan.notes.append("The logs are deleted; a host that is down deletes its logs when it returns.")
     staying = [it for it in state.volumes if leaving & set(it["Services"])]
     plan.notes += [f"Volume {it['Name']} stays on {it['Hostname']}." for it in staying]
@@ -83,8 +82,7 @@ def down(session: Session, options: argparse.Namespace, output: Output) -> None:
         plan.notes.append(f"The preview and its data stay; `swarm preview rm {options.preview}` removes them.")
     elif not named and list_variables(stack.client, stack.name):
         plan.notes.append("The stored variables stay; `swarm env rm --all` deletes them.")
-        if state.level >= levels.VARIABLE_EXPIRY:
-            plan.notes.append(EXPIRY_NOTICE)
+        plan.notes.append(EXPIRY_NOTICE)
     output.heading(f"Taking down {', '.join(map(stack.short, named))} of {stack}" if named else f"Taking down {stack}")
     output.diff(format_plan(plan))
     leaving_services = [state.services[name] for name in sorted(leaving)]
@@ -107,5 +105,5 @@ def down(session: Session, options: argparse.Namespace, output: Output) -> None:
         changing.apply(plan)
     if not only and (leaving or not state.services):  # afterwards, `docker compose down -v` cannot delete the volumes
         survey.await_release(stack.client, stack.name, options.timeout)
-    if options.forget and state.level >= levels.HISTORY:
+    if options.forget:
         history.delete_history(stack.client, stack.name)

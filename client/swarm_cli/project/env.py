@@ -28,8 +28,6 @@ from swarm_client.resources.stack_variables import (
     plan_changes,
     read_variables,
 )
-from swarm_client.resources.volumes import read_feature_level
-from swarm_client.rules import levels
 
 from .files import name_elsewhere, project_folder, read_file
 from .known import check_name
@@ -272,17 +270,15 @@ def _store(session: Session, stack: Stack, present: Variables, changes: Changes,
     if options.project_name:
         check_name(session, stack, may_be_absent=True)
     losses = "" if options.dry_run else _describe_losses(present, changes)
-    has_way_back = bool(losses) and read_feature_level(stack.client) >= levels.VARIABLE_HISTORY
     if losses and not has_asked:
-        caution = "" if has_way_back else " The cluster keeps no earlier values until all hosts are upgraded."
-        ask_on_terminal(f"This {losses} in {stack}.{caution} Continue?", options.yes)
+        ask_on_terminal(f"This {losses} in {stack}. Continue?", options.yes)
     apply_changes(stack.client, stack.name, changes, identify_user(), options.dry_run)
     lines = [f"{'+' if name in changes.added else '~'} {name}" for name in changes.written]
     lines += [f"- {name}" for name in changes.removed]
     output.heading(f"Variables of {stack}")
     output.diff(lines or ["  no changes"])
     output.warn(changes.warnings)
-    if has_way_back:
+    if losses:
         output.line("The earlier values are kept; `swarm env restore` brings them back.")
     if lines:
         output.line(

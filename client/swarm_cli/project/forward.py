@@ -15,10 +15,8 @@ from swarm_cli.arguments import Commands, add_verb, positive
 from swarm_cli.output import Output
 from swarm_cli.session import Session
 from swarm_client.api import caller
-from swarm_client.api.errors import ApiError, ClientError, Kind
-from swarm_client.api.levels import lacks_call
+from swarm_client.api.errors import ApiError, ClientError
 from swarm_client.api.schema import Task
-from swarm_client.rules import levels
 from swarm_client.transport.streams import PIECE, Stream, open_stream
 
 from .stack import Stack
@@ -137,9 +135,6 @@ class Replica:
         try:
             return open_stream(stack.manager.socket, "POST", _path(task), {}, port=port)
         except ApiError as error:
-            if error.kind != Kind.NO_TASK and lacks_call(stack.client, error, levels.FORWARDING, on_any_host=True):
-                hosts = f"{stack.host(task)} and on the manager"
-                raise ClientError(f"`swarm forward` needs release 0.7 on {hosts}; run `swarm upgrade`") from None
             raise ClientError(f"cannot connect to {place}: {error.reason}") from None
 
 

@@ -11,7 +11,6 @@ from swarm_client.resources.backup_jobs import ID
 from swarm_client.resources.history import read_history
 from swarm_client.resources.image_copies import find_lost
 from swarm_client.resources.origins import Entry
-from swarm_client.rules import levels
 
 from .known import check_name
 from .stack import Stack, format_local_time
@@ -24,8 +23,7 @@ def add_commands(commands: Commands) -> None:
 def history(session: Session, output: Output, form: str) -> None:
     """List the deployments, oldest first. `swarm rollback` can restore the deployments marked as KEPT."""
     stack = Stack(session)
-    stack.require_level("history")
-    entries = read_history(stack.client, stack.name, levels.HISTORY)
+    entries = read_history(stack.client, stack.name)
     if not entries:
         check_name(session, stack)
     lost = find_lost(stack.client, stack.name, (image for entry in entries for image in entry.images))

@@ -41,7 +41,6 @@ def list_runs(session: Session, output: Output, services: list[str], is_all: boo
     `swarm logs --task TASK` shows the log of a run.
     """
     stack = Stack(session)
-    jobs.require_level(stack.client)
     try:
         chosen = [it for it in stack.services(services) if services or jobs.is_job(it)]
     except (ApiError, NoAnswer):
@@ -82,7 +81,6 @@ def run_job(session: Session, output: Output, service: str, detach: bool, replac
     The exit code is 0 if the run has succeeded, and 1 otherwise.
     """
     stack = Stack(session)
-    jobs.require_level(stack.client)
     name = stack.services([service])[0]["Spec"]["Name"]
     if not replace:
         jobs.require_idle(stack.client, name, "wait until the run finishes, or stop it with --replace")

@@ -25,8 +25,6 @@ from swarm_client.api import caller
 from swarm_client.api.errors import ClientError
 from swarm_client.api.schema import Service
 from swarm_client.resources.logs import FAILED, UNREACHABLE, Search
-from swarm_client.resources.volumes import read_feature_level, require_release
-from swarm_client.rules import levels
 from swarm_client.rules.patterns import COLOURS, MOST_CONTEXT, SEPARATOR, ContextWindow, compile_pattern
 from swarm_client.rules.typed_times import CLOCK_SKEW, EXAMPLES, format_timestamp, format_zoned_time, parse_time
 from swarm_client.rules.values import SECOND
@@ -189,7 +187,7 @@ class _Reader:
         text = f"{stamp} {text}" if self._options.timestamps or self._options.requests else text
         self._output.log(prefix, "" if self._options.no_color else colour, text)
 
-    def follow(self, finds_drops: bool) -> None:
+    def follow(self) -> None:
         """Print new lines until Ctrl-C, or until the time of --until. Raises ClientError then if lines were missed."""
         lines: queue.Queue[Line] = queue.Queue(1000)
         names = {name.replace(".", "-") for name in self._options.services}
@@ -204,14 +202,10 @@ class _Reader:
         missed: list[str] = []
 
         def warn_of_drops() -> None:
-            if finds_drops:
-                with contextlib.suppress(ClientError):  # the next round checks the same lines
-                    for text in drops.check():
-                        missed.append(text)
-                        self._output.warn([text])
-            else:
-                for log in self.logs.values():
-                    log.stamps.clear()
+            with contextlib.suppress(ClientError):  # the next round checks the same lines
+                for text in drops.check():
+                    missed.append(text)
+                    self._output.warn([text])
 
         while is_behind or not 0 < self._options.until < time.time_ns():
             for log in (it for it in self.logs.values() if not it.is_read and not it.is_over):
@@ -256,13 +250,6 @@ def logs(session: Session, options: argparse.Namespace, output: Output) -> None:
         since = format_zoned_time(datetime.fromtimestamp(options.since / SECOND).astimezone())
         output.warn([f'--since means {since}, which is in the future; name the day, as in "yesterday 23:00"'])
     stack = Stack(session)
-    level = read_feature_level(stack.client)
-    is_kept = level >= levels.KEPT_LOGS
-    if options.around:
-        require_release(stack.client, levels.LOG_CONTEXT, "-C", "pipe the whole log into grep -C")
-    if not is_kept and (options.purge or options.requests):
-        flag = "--purge" if options.purge else "--requests"
-        raise ClientError(f"{flag} needs release 0.8 on all hosts of {stack.manager}", remedy="run `swarm upgrade`")
     if options.purge:
         purge_stack(session, stack, options.yes)
         return
@@ -270,7 +257,7 @@ def logs(session: Session, options: argparse.Namespace, output: Output) -> None:
         soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
         resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, 4096), hard))
     reader = _Reader(stack, options, output)
-    search = reader.begin_search() if is_kept and (options.since or not options.follow) else None
+    search = reader.begin_search() if options.since or not options.follow else None
     try:
         services = _choose_services(stack, options.services, search.services if search else [])
     except ClientError:
@@ -279,9 +266,7 @@ def logs(session: Session, options: argparse.Namespace, output: Output) -> None:
             output.warn(notice.text for notice in search.notices if notice.kind == UNREACHABLE)
         raise
     for note in stack.stopped(services):
-        output.aside(f"{note}." if is_kept else f"{note}. A stopped service has no log.")
-    if not is_kept and options.grep:
-        output.warn(["until all hosts run release 0.8, only the tasks of `swarm ps --all` are searched"])
+        output.aside(f"{note}.")
     reader.find(services, options.tail)
     count = reader.show_past(search)
     notices = search.notices if search else []
@@ -292,7 +277,7 @@ def logs(session: Session, options: argparse.Namespace, output: Output) -> None:
     if errors:
         raise ClientError("\n".join(dict.fromkeys(errors)))
     if options.follow:
-        reader.follow(finds_drops=level >= levels.LOG_SPANS)
+        reader.follow()
     elif not count and not reader.logs and (options.index or options.task) and not options.grep:
         subject = f"task {options.task}" if options.task else f"replica {options.index}"
         raise ClientError(f"no {subject} has a log", remedy="see `swarm ps --all`")

@@ -135,9 +135,8 @@ def list_previews(session: Session, project_name: str | None, form: str, output:
 
 
 def _make_row(preview: PreviewInfo) -> tuple[str, ...]:
-    health = preview.get("Health", "unknown")  # an older agent does not say
     identity = preview["Project"], preview["Branch"], preview["Stack"]
-    return *identity, health, _describe_end(preview), " ".join(preview["URLs"])
+    return *identity, preview["Health"], _describe_end(preview), " ".join(preview["URLs"])
 
 
 def _describe_end(preview: PreviewInfo) -> str:

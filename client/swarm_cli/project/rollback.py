@@ -83,7 +83,6 @@ def rollback(session: Session, options: argparse.Namespace, output: Output) -> N
 def _roll_back(session: Session, options: argparse.Namespace, output: Output, report: Report) -> None:
     stack = Stack(session)
     report.stack = stack.name
-    stack.require_level("rollback")
     changing = Changing(session, stack, lock=not options.dry_run)
     entry = choose_deployment(changing.state, options.number, with_data=options.with_data)
     data = DataReturn(session, stack, changing, entry, options.number or entry.number) if options.with_data else None
@@ -99,7 +98,7 @@ def _roll_back(session: Session, options: argparse.Namespace, output: Output, re
     outcome.plan = plan
     for name, line in zip(staying, describe_staying(staying), strict=True):
         plan.warn(NOT_APPLIED, name, f"{line}. `swarm rollback {entry.number}` returns it too.")
-    data_advice = advise_data_restore(changing.state.history, entry.number, changing.state.volumes, kept, state.level)
+    data_advice = advise_data_restore(changing.state.history, entry.number, changing.state.volumes)
     if data is not None:
         data_advice = []
         data.add_to_plan(plan)

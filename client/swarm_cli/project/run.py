@@ -53,7 +53,6 @@ def run(session: Session, options: argparse.Namespace, output: Output) -> int:
     The task gets no traffic, and is removed afterwards. `swarm run` exits with the command's exit code.
     """
     request, stack = _request(options), Stack(session)
-    stack.require_level("run")
     [service], client = stack.services([options.service]), stack.client
     output.aside(f"In a new task of {stack.short(service)}, {stack}")
     created = client.post(RUNS, {**request, "Service": service["ID"]})

@@ -22,8 +22,6 @@ from swarm_client.project.origin import read_checkout
 from swarm_client.resources import repositories
 from swarm_client.resources.history import read_history
 from swarm_client.resources.previews import find_preview
-from swarm_client.resources.volumes import read_feature_level
-from swarm_client.rules import levels
 from swarm_client.rules.findings import Finding
 
 from .files import find_stack, is_named
@@ -44,7 +42,7 @@ class Stack:
 
     def _require_own(self, folder: str, options: argparse.Namespace) -> None:
         """The files of another project may give the same name."""
-        entries = read_history(self.client, self.name, read_feature_level(self.client))
+        entries = read_history(self.client, self.name)
         mismatch = ""
         if repositories.is_known(repositories.read_last_source(entries)):
             mismatch = repositories.describe_mismatch(self.name, read_checkout(folder), entries)
@@ -142,11 +140,6 @@ class Stack:
         """A replica's name, as in web.2. That of a global service has its host."""
         place = self.host(task) if runs_globally(service["Spec"]) else task.get("Slot")
         return f"{self.short(service)}.{place}" if place else self.short(service)
-
-    def require_level(self, verb: str) -> None:
-        """Refuse a cluster of an older release."""
-        if read_feature_level(self.client) < levels.HISTORY:
-            raise ClientError(f"`swarm {verb}` needs release 0.6 on all hosts of {self.manager}; run `swarm upgrade`")
 
 
 def format_local_time(text: str) -> str:

@@ -39,7 +39,6 @@ from .swarm_client.resources.registry_logins import HUB, LOGIN_LABEL, parse_regi
 from .swarm_client.resources.service_values import image_name
 from .swarm_client.resources.stack import IMAGE_LABEL
 from .swarm_client.resources.stack_variables import list_variables
-from .swarm_client.resources.volumes import read_feature_level
 from .swarm_client.rules import job_labels, levels, programs
 from .swarm_client.rules.file_owners import READER
 from .swarm_client.rules.folders import is_inside
@@ -131,9 +130,8 @@ def find_empty_signing_keys(cluster: Cluster) -> Iterator[str]:
     "Git does not track this override file, so the next deployment asks once whether it belongs on the cluster.",
 )
 def find_untracked_overrides(cluster: Cluster) -> Iterator[str]:
-    level = read_feature_level(cluster.client)
     for stack in set(map(_stack_of, cluster.project_services)) - {""}:
-        for entry in history.read_history(cluster.client, stack, level)[-1:]:
+        for entry in history.read_history(cluster.client, stack)[-1:]:
             if override := find_untracked_override(entry):
                 yield f"{override} of {stack}"
 

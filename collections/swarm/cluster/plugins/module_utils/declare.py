@@ -10,12 +10,12 @@ have created. Reads then return an empty value instead of failing.
 
 from __future__ import annotations
 
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import Client
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import (
     ApiError,
     ClientError,
 )
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.failover import retry_races
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.levels import AgentClient
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.reading import Access
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.label_rules import IGNORED
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.label_table import TABLE
@@ -25,7 +25,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.r
 class Declaration(Access):
     """Holds the parameters, the client and the recorded changes: `actions`, and `before` and `after` for the diff."""
 
-    def __init__(self, module, make_client=Client):
+    def __init__(self, module, make_client=AgentClient):
         client = make_client(module.params["socket"], module.params["timeout"])
         super().__init__(client, module.check_mode, module.params.get("wait_timeout"))
         self.module = module

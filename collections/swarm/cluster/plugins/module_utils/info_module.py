@@ -5,8 +5,9 @@
 
 from __future__ import annotations
 
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC, Client
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import ClientError
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.levels import AgentClient
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.parts import labels_of
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_module import SwarmModule
 
@@ -38,7 +39,7 @@ def spec_names(item):
 def read_or_fail(module, read, without_cluster=None):
     """Return `read(client)`, or fail the module. `without_cluster` is the answer in check mode before there is one."""
     try:
-        return read(Client(module.params["socket"], module.params["timeout"]))
+        return read(AgentClient(module.params["socket"], module.params["timeout"]))
     except ClientError as error:
         if without_cluster is None or not (module.check_mode and error.no_cluster):
             module.fail_json(msg=str(error))

@@ -15,14 +15,12 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.err
     Kind,
     Unreachable,
 )
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.levels import lacks_call
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.polling import poll, retry_request
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.cluster import (
     manager_addrs,
     node_summary,
     read_membership,
 )
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules import levels
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.reasons import CLONE, EXPIRED, read_fault
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.remedies import Action
 
@@ -178,11 +176,7 @@ class LocalNode(Declaration):
         self.membership(f"reconnected to the managers at {', '.join(remotes)}", "active", "pending")
         if self.check:
             return
-        try:
-            self.client.post("/swarm-agent/v1/managers", {"RemoteAddrs": remotes})
-        except ApiError as error:
-            if not lacks_call(self.client, error, levels.RECONNECTION):  # an older agent tries the addresses it knows
-                raise
+        self.client.post("/swarm-agent/v1/managers", {"RemoteAddrs": remotes})
         self.check_cluster(self.wait_for("active"))
 
     def _wait_for_managers(self, remotes: list[str]) -> None:

@@ -78,7 +78,6 @@ class Service(Declaration):
     def executed(self) -> None:
         """Run a job now."""
         if self._existing() is not None:
-            jobs.require_level(self.client)
             jobs.require_idle(self.client, self.name, "wait for its end, or replace it with state: restarted")
         self.note(f"ran {self.name}")
         if self.check:

@@ -97,6 +97,7 @@ from typing import Any
 
 from ..module_utils.swarm_client.api.client import CONNECTION_SPEC, Client
 from ..module_utils.swarm_client.api.errors import ClientError
+from ..module_utils.swarm_client.api.levels import AgentClient
 from ..module_utils.swarm_client.deploy.data.folder_reading import describe_drain_losses
 from ..module_utils.swarm_client.operations.absence import COSTS, Absence, has_begun
 from ..module_utils.swarm_client.resources.routes import ROUTER_LABEL
@@ -156,7 +157,7 @@ def main() -> None:
         },
         required_if=[("state", "away", ("boot",))],
     )
-    client = Client(module.params["socket"], module.params["timeout"])
+    client = AgentClient(module.params["socket"], module.params["timeout"])
     try:
         module.exit_json(**run(client, module.params, module.check_mode))
     except ClientError as error:

@@ -111,8 +111,9 @@ import time
 from typing import Any
 
 from ..module_utils.swarm_client.api.client import CONNECTION_SPEC, Client
-from ..module_utils.swarm_client.api.errors import ClientError, Kind
+from ..module_utils.swarm_client.api.errors import ClientError
 from ..module_utils.swarm_client.api.failover import retry_races
+from ..module_utils.swarm_client.api.levels import AgentClient
 from ..module_utils.swarm_client.operations import access
 from ..module_utils.swarm_client.rules.typed_times import parse_expiry
 from ..module_utils.swarm_module import SwarmModule
@@ -205,7 +206,7 @@ def main() -> None:
     params = module.params
     if "PRIVATE KEY" in (params["public_key"] or ""):
         module.no_log_values.add(params["public_key"])
-    client, is_wanted = Client(params["socket"], params["timeout"]), params["state"] != "absent"
+    client, is_wanted = AgentClient(params["socket"], params["timeout"]), params["state"] != "absent"
     if is_wanted and params["expires"] == "":
         module.fail_json(msg="expires is empty; give a date or a time, or omit it")
     result: dict[str, Any] = {"changed": False}
@@ -213,8 +214,6 @@ def main() -> None:
         work = {"present": declare, "granted": extend_key, "absent": remove}[params["state"]]
         retry_races(lambda: work(module, client, result))
     except ClientError as error:
-        if error.kind == Kind.UNKNOWN_ROUTE:
-            module.fail_json(msg="this cluster runs an older release, which has no access keys; upgrade it", **result)
         if not (module.check_mode and error.no_cluster):
             module.fail_json(msg=error.reason, **result)
         result["changed"] = is_wanted

@@ -413,7 +413,6 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.v
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_module import SwarmModule
 
 NOTICE = 25  # seconds until a host has told the managers of a newly installed wireguard-go
-TOO_OLD = f"this host's agent is too old to encrypt all traffic; upgrade it with {Action.UPGRADE()}"
 
 
 def external_cas(wanted):
@@ -531,21 +530,16 @@ class Cluster(LocalNode):
         addresses, label = self.params["host_addresses"], label_settings.SETTINGS["encryption"].label
         if self.params["encryption"] is not None or label in (self.params["labels"] or {}) or not addresses:
             return
-        report = encryption.read_report(self.client)
-        is_needed = encryption.is_join_exposed(report, addresses) if report else encryption.select_public(addresses)
-        if is_needed:
+        if encryption.is_join_exposed(encryption.read_report(self.client), addresses):
             self.params["encryption"] = True
 
     def _prepare_encryption(self):
         """Fail before any change if encryption is wanted and a host cannot encrypt."""
         if not self.params["encryption"]:
             return
-        report = encryption.read_report(self.client)
-        refusal = report["Refusal"] if report else TOO_OLD
+        refusal = encryption.read_report(self.client)["Refusal"]
         if refusal and self.check:  # the same play may install what is missing
             self.warnings.append(refusal)
-        elif not report:
-            raise ClientError(refusal)
         elif refusal:
             for _waited in poll(min(NOTICE, self.wait_timeout)):
                 if not (refusal := self.client.get(encryption.PATH)["Refusal"]):
@@ -558,8 +552,6 @@ class Cluster(LocalNode):
         if chosen is None and not self.params["host_addresses"]:
             return
         report = encryption.read_report(self.client)
-        if not report:
-            return
         if chosen is None or self.check or report["Settled"]:
             self.warnings += report["Problems"]
             return

@@ -64,9 +64,8 @@ from typing import Any
 
 from ..module_utils.swarm_client.api.client import CONNECTION_SPEC, Client
 from ..module_utils.swarm_client.api.errors import ClientError
+from ..module_utils.swarm_client.api.levels import AgentClient
 from ..module_utils.swarm_client.operations import default_backups
-from ..module_utils.swarm_client.resources.volumes import read_feature_level
-from ..module_utils.swarm_client.rules import levels
 from ..module_utils.swarm_module import SwarmModule
 
 ARGUMENTS = {
@@ -78,15 +77,13 @@ ARGUMENTS = {
 
 
 def declare(module: SwarmModule, client: Client) -> dict[str, Any]:
-    """In check mode, an earlier task may create or upgrade the cluster. Raises ClientError."""
+    """Return the result. Raises ClientError."""
     params = module.params
     if params["state"] == "absent":
         was_on = default_backups.read_status(client)["IsOn"]
         if was_on and not module.check_mode:
             default_backups.turn_off(client)
         return {"changed": was_on}
-    if module.check_mode and read_feature_level(client) < levels.DEFAULT_BACKUPS:
-        return {"changed": True}
     password, keep, zone = (params[name] or "" for name in ("password", "keep", "timezone"))
     report = default_backups.turn_on(client, password, keep, zone, dry_run=module.check_mode)
     lines, warnings = default_backups.describe_space(client, report)
@@ -100,7 +97,7 @@ def main() -> None:
     module = SwarmModule(argument_spec={**CONNECTION_SPEC, **ARGUMENTS})
     result: dict[str, Any] = {"changed": module.params["state"] == "present", "volumes": [], "disk_space": []}
     try:
-        result |= declare(module, Client(module.params["socket"], module.params["timeout"]))
+        result |= declare(module, AgentClient(module.params["socket"], module.params["timeout"]))
     except ClientError as error:
         if not (module.check_mode and error.no_cluster):
             module.fail_json(msg=error.reason)

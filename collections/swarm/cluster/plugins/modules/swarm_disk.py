@@ -86,6 +86,7 @@ from typing import Any
 
 from ..module_utils.swarm_client.api.client import CONNECTION_SPEC, Client
 from ..module_utils.swarm_client.api.errors import ClientError
+from ..module_utils.swarm_client.api.levels import AgentClient
 from ..module_utils.swarm_client.operations import disks
 from ..module_utils.swarm_module import SwarmModule
 
@@ -134,7 +135,7 @@ def main() -> None:
     result: dict[str, Any] = {"changed": False, "deleted": [], "kept": [], "freed": 0}
     make_room = prune_copies if module.params["state"] == "pruned" else release_reserve
     try:
-        make_room(module, Client(module.params["socket"], module.params["timeout"]), result)
+        make_room(module, AgentClient(module.params["socket"], module.params["timeout"]), result)
     except ClientError as error:
         module.fail_json(msg=str(error), **result)
     module.exit_json(**result)

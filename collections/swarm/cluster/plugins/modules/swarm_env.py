@@ -136,8 +136,6 @@ from ..module_utils.swarm_client.resources.stack_variables import (
 )
 from ..module_utils.swarm_module import SwarmModule
 
-LEVEL_SECONDS = 30
-
 
 class Env(Declaration):
     """The variables of one stack."""
@@ -192,9 +190,6 @@ class Env(Declaration):
         changes = self._plan_restore(present) if is_restore else plan_changes(present, wanted, removed)
         changes.require_consent(params["allow_empty"], params["force"])
         self.warnings += changes.warnings
-        if has_cluster and changes.written:
-            self.wait_timeout = LEVEL_SECONDS
-            self.wait_for_level()
         if has_cluster:
             apply_changes(self.client, params["stack"], changes, identify_user(), self.check)
         for name in changes.written:

@@ -45,8 +45,6 @@ from ..module_utils.info_module import read_or_fail
 from ..module_utils.swarm_client.api.client import CONNECTION_SPEC, Client
 from ..module_utils.swarm_client.api.schema import ServiceTag
 from ..module_utils.swarm_client.resources import tags
-from ..module_utils.swarm_client.resources.volumes import read_feature_level
-from ..module_utils.swarm_client.rules import levels
 from ..module_utils.swarm_module import SwarmModule
 
 
@@ -60,10 +58,6 @@ def main() -> None:
     enabled = module.params["enabled"]
 
     def declare(client: Client) -> tuple[bool, list[ServiceTag]]:
-        """In check mode, an earlier task may upgrade the cluster."""
-        if (enabled is False or module.check_mode) and read_feature_level(client) < levels.TAG_CHECKS:
-            return bool(enabled), []
-        tags.require_level(client, "the check of tags")
         changed = enabled is not None and tags.set_daily(client, enabled, dry_run=module.check_mode)
         return changed, tags.read_tags(client)["Services"]
 

@@ -265,7 +265,7 @@ class Import(Declaration):
         except ApiError as error:
             if error.status >= 500:
                 raise
-            return []  # no volume can have this name, or the agent is too old to search
+            return []  # no volume can have this name
         ready = {node["Description"].get("Hostname") for node in nodes if node["Status"]["State"] == "ready"}
         if silent := [f"{it['Hostname']}: {it['Error']}" for it in hosts if "Error" in it and it["Hostname"] in ready]:
             raise ClientError(f"cannot tell which hosts have volume {name} ({'; '.join(silent)})", remedy="try again")

@@ -111,8 +111,7 @@ node_ids:
 nodes:
   description:
     - The nodes, sorted by hostname. Empty if the host is not a manager.
-    - C(agent) is the agent's version. It is empty, and C(feature_level) may be 0, if that agent or the leader is older
-      than version 0.5.
+    - C(agent) is the agent's version. It is empty, and C(feature_level) is 0, until the node has reported them.
   type: list
   elements: dict
   returned: always
@@ -128,8 +127,8 @@ nodes:
       labels: {}
       engine: 20.10.24
       message: ""
-      agent: 0.5.0
-      feature_level: 3
+      agent: 0.10.0
+      feature_level: 8
 routers:
   description: The HTTP routers. C(state) is V(ready), V(updating), V(failing) or V(down). Empty on a worker.
   type: list

@@ -56,12 +56,13 @@ published_ports:
 """
 
 from ansible_collections.swarm.cluster.plugins.module_utils import joining_ports
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC, Client
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import (
     ApiError,
     ClientError,
     Unreachable,
 )
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.levels import AgentClient
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.cluster import read_membership
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_module import SwarmModule
 
@@ -87,7 +88,7 @@ def gather(client):
 
 def main():
     module = SwarmModule(argument_spec=dict(CONNECTION_SPEC))
-    client = Client(module.params["socket"], module.params["timeout"])
+    client = AgentClient(module.params["socket"], module.params["timeout"])
     try:
         result = gather(client)
     except (Unreachable, ApiError) as error:

@@ -113,7 +113,6 @@ class StackMaintenance(Declaration):
     def _turn_on(self, stack: str, before: MaintenanceStatus, *, is_deployed: bool) -> None:
         settings = maintenance.build_settings(self.params["allow"] or [], self.params["retry_after"], self._read_page())
         if is_deployed or not self.check:  # in check mode, an earlier task may not have created the stack
-            self.wait_for_level()
             after = maintenance.start_maintenance(self.client, stack, settings, identify_user(), self.check)
             settings = after["Settings"]
             self.warnings += after["Warnings"]

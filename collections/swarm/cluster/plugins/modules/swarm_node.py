@@ -405,8 +405,6 @@ class NodeState(LocalNode):
         for key, value in change.after.items():
             self.note(f"set {key} of {self.name} to {value}", {key: change.before[key]}, {key: value})
         if change.changed and not self.check:
-            if self.params["router"]:
-                self.wait_for_level()
             self.client.post(f"/nodes/{node['ID']}/update", change.wanted, version=node["Version"]["Index"])
 
     def _guard(self, node):

@@ -99,7 +99,8 @@ paused:
 
 
 from ..module_utils.swarm_client.api.client import CONNECTION_SPEC, Client
-from ..module_utils.swarm_client.api.errors import ClientError, Kind
+from ..module_utils.swarm_client.api.errors import ClientError
+from ..module_utils.swarm_client.api.levels import AgentClient
 from ..module_utils.swarm_client.api.schema import OffsiteStatus
 from ..module_utils.swarm_client.operations import offsite
 from ..module_utils.swarm_client.rules.remedies import advise_verb
@@ -112,9 +113,7 @@ def declare(module: SwarmModule, client: Client, result: dict[str, object]) -> O
     try:
         status = offsite.read_status(client)
     except ClientError as error:
-        is_too_old = error.kind == Kind.UNKNOWN_ROUTE
-        may_come_later = check and (is_too_old or error.no_cluster)
-        if not may_come_later and (is_wanted or not is_too_old):
+        if not (check and error.no_cluster):
             raise
         result["changed"] = is_wanted
         if is_wanted:
@@ -156,7 +155,7 @@ def main() -> None:
         },
         required_if=[("state", "present", ("repository", "keys"))],
     )
-    client = Client(module.params["socket"], module.params["timeout"])
+    client = AgentClient(module.params["socket"], module.params["timeout"])
     result: dict[str, object] = {"changed": False}
     try:
         status = declare(module, client, result)

@@ -57,7 +57,7 @@ advice:
       text: "the cluster is lopsided: host1 runs 59 of 80 tasks, host2 runs 0"
       remedy: "`swarm rebalance` would leave at most 27 on each host"
 hosts_checked:
-  description: Whether the hosts check their engines, disks, clocks and links. That needs release 0.7 on all of them.
+  description: Whether the hosts check their engines, disks, clocks and links. It is always true.
   type: bool
   returned: unless the problems are unknown
 """
@@ -68,7 +68,6 @@ from ..module_utils.declare import Declaration
 from ..module_utils.swarm_client.api.client import CONNECTION_SPEC
 from ..module_utils.swarm_client.api.errors import ClientError
 from ..module_utils.swarm_client.operations.diagnosis import is_error, read_advice, read_problems
-from ..module_utils.swarm_client.rules import levels
 from ..module_utils.swarm_module import SwarmModule
 
 
@@ -78,8 +77,7 @@ def gather(reader: Declaration) -> dict[str, Any]:
     if found.unknown:
         raise ClientError(found.unknown)
     problems = [problem(it["kind"], it["name"], it["text"], it["reason"], is_error(it)) for it in found.problems]
-    are_checked = found.level >= levels.HOST_CHECKS
-    return {"problems": problems, "advice": read_advice(reader.client), "hosts_checked": are_checked}
+    return {"problems": problems, "advice": read_advice(reader.client), "hosts_checked": True}
 
 
 def problem(kind: str, name: str, text: str, reason: str, is_error: bool) -> dict[str, str]:

@@ -88,8 +88,9 @@ actions:
 """
 
 from ..module_utils.quorum import Quorum
-from ..module_utils.swarm_client.api.client import CONNECTION_SPEC, Client
+from ..module_utils.swarm_client.api.client import CONNECTION_SPEC
 from ..module_utils.swarm_client.api.errors import ClientError
+from ..module_utils.swarm_client.api.levels import AgentClient
 from ..module_utils.swarm_module import SwarmModule
 
 
@@ -114,7 +115,7 @@ def main() -> None:
         required_together=[("backup", "password")],
     )
     params = module.params
-    client = Client(params["socket"], params["timeout"])
+    client = AgentClient(params["socket"], params["timeout"])
     quorum = Quorum(client, module.check_mode, params["wait_timeout"], params["backup"] or "", params["password"] or "")
     result: dict[str, object] = {}
     try:

@@ -93,7 +93,8 @@ problems:
   sample: [node host2 is down, "service web has 2 of 3 tasks running"]
 """
 
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC, Client
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.levels import AgentClient
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.polling import poll
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.operations.readiness import check_health
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_module import SwarmModule
@@ -113,7 +114,7 @@ def main():
             "wait_timeout": {"type": "int", "default": 120},
         },
     )
-    client = Client(module.params["socket"], module.params["timeout"])
+    client = AgentClient(module.params["socket"], module.params["timeout"])
     timeout = module.params["wait_timeout"]
     for _waited in poll(timeout):
         count, found = check_health(client, module.params)

@@ -98,8 +98,8 @@ from ..module_utils import autolock, reboot
 from ..module_utils.hostfacts import complete_path
 from ..module_utils.swarm_client.api.client import CONNECTION_SPEC, Client
 from ..module_utils.swarm_client.api.errors import ClientError
+from ..module_utils.swarm_client.api.levels import AgentClient
 from ..module_utils.swarm_client.api.polling import poll
-from ..module_utils.swarm_client.operations.absence import make_too_old_error
 from ..module_utils.swarm_client.resources.cluster import read_membership
 from ..module_utils.swarm_client.rules.remedies import Action
 from ..module_utils.swarm_module import SwarmModule
@@ -137,9 +137,7 @@ def rejoin(client: Client, params: dict[str, Any]) -> None:
 
 
 def identify(client: Client) -> dict[str, str]:
-    if (answer := client.find("/swarm-agent/v1/reboot")) is None:
-        raise make_too_old_error()
-    needed = answer["Reason"]
+    needed = client.get("/swarm-agent/v1/reboot")["Reason"]
     info = client.get("/info")
     node_id = info["Swarm"].get("NodeID") or ""
     return {"boot": reboot.this_boot(), "needed": needed, "node_id": node_id, "hostname": info["Name"]}
@@ -161,7 +159,7 @@ def main() -> None:
         required_if=[("state", "released", ("address",)), ("state", "rejoined", ("boot",))],
     )
     params = module.params
-    client = Client(params["socket"], params["timeout"])
+    client = AgentClient(params["socket"], params["timeout"])
     if params["controller"] is not None and len(params["controller"]) != 2:
         module.fail_json(
             msg="controller needs two strings: the contents of /proc/sys/kernel/random/boot_id and /proc/1/stat"

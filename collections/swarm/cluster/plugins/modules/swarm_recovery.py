@@ -109,8 +109,9 @@ actions:
   sample: [recovered volume notes_data on host4]
 """
 
-from ..module_utils.swarm_client.api.client import CONNECTION_SPEC, Client
+from ..module_utils.swarm_client.api.client import CONNECTION_SPEC
 from ..module_utils.swarm_client.api.errors import ClientError
+from ..module_utils.swarm_client.api.levels import AgentClient
 from ..module_utils.swarm_client.operations.recovery import Recovery
 from ..module_utils.swarm_module import SwarmModule
 
@@ -129,7 +130,7 @@ def main() -> None:
     )
     params = module.params
     recovery = Recovery(
-        Client(params["socket"], params["timeout"]),
+        AgentClient(params["socket"], params["timeout"]),
         params["nodes"],
         successors=params["successors"],
         abandon=params["abandon_volumes"],

@@ -51,7 +51,7 @@ options:
   backup:
     description:
       - The beginning of a state backup's id. Empty means the newest.
-      - From 0.8.0 on, also a time such as V(yesterday), for the newest backup up to then. A time without a zone is in
+      - It can also be a time such as V(yesterday), for the newest backup up to then. A time without a zone is in
         the host's time zone.
     type: str
     default: ""
@@ -141,8 +141,9 @@ lines:
 """
 
 from ..module_utils.restore import Restore
-from ..module_utils.swarm_client.api.client import CONNECTION_SPEC, Client
+from ..module_utils.swarm_client.api.client import CONNECTION_SPEC
 from ..module_utils.swarm_client.api.errors import ClientError
+from ..module_utils.swarm_client.api.levels import AgentClient
 from ..module_utils.swarm_module import SwarmModule
 
 
@@ -172,7 +173,7 @@ def main() -> None:
             ("state", "finished", ("repository", "plan")),
         ],
     )
-    restore = Restore(module, Client(module.params["socket"], module.params["timeout"]))
+    restore = Restore(module, AgentClient(module.params["socket"], module.params["timeout"]))
     try:
         module.exit_json(**getattr(restore, module.params["state"])())
     except ClientError as error:

@@ -40,7 +40,7 @@ options:
         An update that has failed or not finished is skipped, so this also works after several attempts.
         Nothing changes if the service's last change was a completed rollback.
       - V(executed) runs a job now, and fails unless the run succeeds. The job's spec and schedule stay. It always
-        reports a change, and refuses a job whose run has not ended. It needs release 0.8 on all hosts.
+        reports a change, and refuses a job whose run has not ended.
     type: str
     choices: [present, absent, scaled, restarted, rolled_back, executed]
     default: present

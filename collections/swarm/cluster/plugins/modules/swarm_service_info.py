@@ -70,8 +70,6 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resourc
 def services(client, params):
     """Services with their numbers of tasks."""
     found = filter_items(client.get("/services", status=True), params["name"], params["labels"], spec_names)
-    if params["runs"]:
-        jobs.require_level(client)
     for item in found:
         item["Summary"] = service_summary(item)
         if params["runs"] and jobs.is_job(item):

@@ -31,15 +31,15 @@ options:
         part of a move.
       - V(released) stops managing the volume and keeps the data. V(absent) deletes the data. Both are refused while a
         service needs the volume.
-      - V(recovered), from 0.7.0 on, restores the newest backup if the owner is down or was removed, or if the data has
+      - V(recovered) restores the newest backup if the owner is down or was removed, or if the data has
         vanished from it. Switch a lost owner off first. The cluster asks every place that could have a backup, also in
         check mode. If a running host has the data itself, that is adopted instead. Any other volume stays as it is.
-      - V(verified), from 0.7.0 on, runs a proof (restore test) of the newest backup on each run. A host restores it
+      - V(verified) runs a proof (restore test) of the newest backup on each run. A host restores it
         into a scratch folder and starts the service on it without a network. The module fails if the proof fails or is
         postponed, and reports a change only if it has replaced a damaged file. Check mode runs no proof.
-      - V(fetched), from 0.8.0 on, adds the missing files of O(path) from a backup to the live volume. The module fails
+      - V(fetched) adds the missing files of O(path) from a backup to the live volume. The module fails
         if other files there differ from the backup, unless O(replace) is set. Never use it for a database's files.
-      - V(copied), from 0.8.0 on, replaces the data with a backup of the volume O(source), on each run. The tasks
+      - V(copied) replaces the data with a backup of the volume O(source), on each run. The tasks
         restart, and the former data is set aside. A database then has the passwords of the source.
     type: str
     choices: [present, recovered, verified, fetched, copied, released, absent]

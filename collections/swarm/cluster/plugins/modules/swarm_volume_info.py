@@ -48,12 +48,12 @@ volumes:
     - The volumes, sorted by name. C(size) is in bytes, and -1 until it is measured. C(problem) is empty unless you
       should act.
     - C(move) is empty unless the volume moves now. C(copies) lists other data of that name on the hosts.
-    - C(move_warning) names the backups that a move would leave on the owner's disk. From release 0.7.0 on.
+    - C(move_warning) names the backups that a move would leave on the owner's disk.
     - C(backup.state) is V(none), V(waiting), V(ok), V(failed) or V(overdue).
     - C(backup.warning) is empty unless the last backup is in a folder on one host's own disk,
       or lacks a folder that is an anonymous volume.
     - C(proof.state) is V(none), V(off), V(waiting), V(ok), V(failed) or V(overdue). C(proof.time) is when a backup was
-      last proven, and C(proof.verdict) is the result of that proof. From release 0.7.0 on, like C(offsite).
+      last proven, and C(proof.verdict) is the result of that proof.
     - C(offsite.state) is V(uncovered), V(waiting), V(copying), V(ok), V(late), V(failed) or V(paused). C(offsite.time)
       is the time of the newest backup that survives the loss of all hosts.
   type: list

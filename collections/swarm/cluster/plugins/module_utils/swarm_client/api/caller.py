@@ -20,8 +20,8 @@ def has_lost_access(error: ClientError) -> bool:
 
 def read_access_key(client: Client) -> Caller:
     """Return the access key, or {} for an administrator. Raises ClientError."""
-    key: Caller | None = client.find(PATH)  # an older agent has no keys
-    return key or {}
+    key: Caller = client.get(PATH)
+    return key
 
 
 def list_warnings(client: Client) -> list[str]:

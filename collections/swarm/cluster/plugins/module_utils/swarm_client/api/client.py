@@ -52,6 +52,7 @@ class Client:
         self.name = name
         self.retry_seconds = retry_seconds
         self.headers = {}
+        self.feature_level: int | None = None  # the last one that api/levels.py has read
 
     def with_timeout(self, seconds: float) -> Client:
         """Return a client for the same socket that allows each socket operation this time."""
@@ -74,7 +75,7 @@ class Client:
         return retry_request(lambda: self.call("GET", path, query), lambda error: error.transient, self.retry_seconds)
 
     def find(self, path: str, **query: object) -> Any:
-        """Like `get`, but return None if the object does not exist, or if the agent is too old for the route."""
+        """Like `get`, but return None if the object does not exist."""
         try:
             return self.get(path, **query)
         except ApiError as error:

@@ -8,8 +8,6 @@ import json
 import re
 from collections.abc import Iterator
 
-from ..rules.grants import read_advised_grant
-
 
 class Kind:
     """The refusals that a client handles. The agent names some in its response. This is no StrEnum, because some
@@ -32,10 +30,10 @@ class Kind:
     USED_BY_SERVICE = "used-by-service"
     USED_BY_OTHERS = "used-by-others"  # by something that the access key cannot see
     NEEDS_ALL_LAYERS = "needs-all-layers"
-    UNKNOWN_ROUTE = "unknown-route"  # the agent is of an earlier release
+    UNKNOWN_ROUTE = "unknown-route"  # the server is an engine, or an agent of an earlier release
 
 
-# Responses that must equal Swarm's, and those of earlier releases, have no kind. Only this table matches their text.
+# Most responses have no kind, because they must equal Swarm's. Only this table matches their text.
 _KINDS_BY_WORDS = (
     (Kind.CONFLICT, (409, 500), "update out of sequence"),
     (Kind.ELECTION, (500, 503), "Manager is being prepared or has trouble connecting|The swarm does not have a leader"),
@@ -50,7 +48,6 @@ _KINDS_BY_WORDS = (
     (Kind.USED_BY_SERVICE, (400,), "is in use by (the following )?service"),
     (Kind.NEEDS_ALL_LAYERS, (409,), "^the manager needs all layers"),
     (Kind.UNKNOWN_ROUTE, (404,), "page not found$"),
-    (Kind.BUSY, (409,), r"^volume \S+ is busy with a "),  # release 0.5
 )
 
 
@@ -137,7 +134,7 @@ def parse_refusal(call: str, status: int, data: bytes) -> ApiError:
     body = value if isinstance(value, dict) else {"message": value}
     cause = body.get("cause") or body.get("message") or http.client.responses.get(status, "no reason given")
     error = ApiError(call, status, str(cause), body.get("kind", ""), body.get("remedy", ""))
-    error.grant = body["grant"] if "grant" in body else read_advised_grant(error.reason)
+    error.grant = body.get("grant", "")
     return error
 
 

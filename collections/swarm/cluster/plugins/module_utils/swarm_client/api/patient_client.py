@@ -8,8 +8,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Any
 
-from .client import Client
 from .errors import ClientError, Kind, ManagerLost, NoAnswer
+from .levels import AgentClient
 from .polling import PATIENCE, poll
 
 MOST_OUTAGES = 10  # so that a request which crashes the agent ends
@@ -24,7 +24,7 @@ class _Outages:
     is_given_up: bool = False  # so that the requests that clean up do not wait again
 
 
-class PatientClient(Client):
+class PatientClient(AgentClient):
     """Repeats reads and removals. Any other request raises ManagerLost, for `write_once`."""
 
     def __init__(self, path: str, timeout: float) -> None:

@@ -15,7 +15,7 @@ from ..rules.words import join_names
 from .desired import ProjectFolder
 
 INVALID = Kind("invalid", Severity.ERROR, "the object", "The cluster cannot carry out the change as it is written.")
-LOW_LEVEL = Kind("level", Severity.ERROR, "the label or folder", "The change needs a higher feature level.")
+LOW_LEVEL = Kind("level", Severity.ERROR, "the label", "The change needs a higher feature level.")
 NO_DATA = Kind("no-data", Severity.ERROR, "the volume or service", "Data is gone, unreachable or on several hosts.")
 NO_IMAGE = Kind("no-image", Severity.ERROR, "the image", "No suitable host can get or run an image.")
 TWO_WRITERS = Kind("two-writers", Severity.ERROR, "the volume or path", "Two tasks would write to the same data.")

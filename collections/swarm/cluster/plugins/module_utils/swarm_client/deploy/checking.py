@@ -9,13 +9,10 @@ from collections.abc import Iterator
 from ..api.answers import Json
 from ..api.caller import read_access_key
 from ..api.client import Client
-from ..api.errors import ApiError
 from ..api.failover import write_once
-from ..api.levels import lacks_call
 from ..api.schema import PreviewRequest, Proposal, Rejection, SecretSpec
 from ..resources.routes import read_routes
 from ..resources.stack import NAMESPACE
-from ..rules import levels
 from ..rules.findings import Finding
 from ..rules.grants import ACCESS, advise_grant, read_rejection
 from ..rules.label_rules import IGNORED
@@ -26,7 +23,7 @@ from .state import State
 
 
 def ask_cluster(client: Client, plan: Plan, at: Locate, preview: PreviewRequest | None = None) -> list[Finding]:
-    """Return what the cluster or its engines would reject or warn of. Older agents return nothing.
+    """Return what the cluster or its engines would reject or warn of.
 
     The real change gives the same warnings, so a frontend shows each once. `preview` is the request that
     precedes the changes of a preview."""
@@ -34,12 +31,7 @@ def ask_cluster(client: Client, plan: Plan, at: Locate, preview: PreviewRequest 
     request: Json = {"Changes": [proposal for _change, proposal in asked]}
     if preview:
         request["Preview"] = preview
-    try:
-        found = _validate(client, request, warnings="1") if asked else []
-    except ApiError as error:
-        if not lacks_call(client, error, levels.VALIDATION, on_any_host=True):
-            raise
-        return []
+    found = _validate(client, request, warnings="1") if asked else []
     warnings, objects, services = [], [], []
     for rejection in found:
         change, text, (kind, grant) = asked[rejection["Change"]][0], rejection["Message"], read_rejection(rejection)

@@ -30,7 +30,7 @@ def read_deployed(access: Access, stack: str) -> State:
         tasks=list_tasks(access, filters=make_stack_filter(stack)),
         networks={it["Name"]: it for it in list_networks(access, filters={"scope": {"swarm": True}})},
         blobs={kind: {it["Spec"]["Name"]: it for it in list_blobs(access, kind)} for kind in KINDS},
-        history=history.read_history(access.client, stack, state.level),
+        history=history.read_history(access.client, stack),
     )
     written = folder_reading.read_written_files(access.client, state, {})
     return add_departed_services(access, replace(state, written=written))

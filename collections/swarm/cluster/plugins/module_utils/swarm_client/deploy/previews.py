@@ -16,7 +16,6 @@ from ..api.schema import PreviewInfo
 from ..api.waits import explain_wait
 from ..resources import history
 from ..resources.previews import PATH, PreviewTarget, find_preview, find_setup, make_request
-from ..rules import levels
 from ..rules.words import format_stamp
 from .changes import Plan
 from .deployment import Deployment, Outcome
@@ -59,7 +58,7 @@ class PreviewSteps:
             with contextlib.suppress(ClientError):  # the first error matters
                 found = find_preview(self._client, self._stack)
                 is_removed = found is None or found["IsRemoved"]
-                if is_new and not is_removed and not history.read_history(self._client, self._stack, levels.PREVIEWS):
+                if is_new and not is_removed and not history.read_history(self._client, self._stack):
                     self._client.delete(join_path(PATH, self._stack))
             if is_removed:
                 raise ClientError(f"preview {self._target['branch']} was removed during this deployment") from None

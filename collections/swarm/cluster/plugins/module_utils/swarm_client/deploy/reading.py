@@ -9,6 +9,7 @@ from functools import partial
 from ..api.answers import Json
 from ..api.client import Client
 from ..api.errors import ApiError
+from ..api.levels import read_feature_level
 from ..api.objects import Blob, inspect_node, list_blobs, list_networks, list_nodes, list_services, list_tasks
 from ..api.parts import image_of, labels_of, placement_of, volume_options_of
 from ..api.reading import Access
@@ -22,7 +23,6 @@ from ..resources.service import Services
 from ..resources.service_values import image_name
 from ..resources.stack import KINDS, NAMESPACE
 from ..resources.survey import HostSurvey, survey_hosts
-from ..rules import levels
 from ..rules.subnets import DEFAULT_POOL
 from .changes import CreateNetwork, Plan
 from .checks.hosts_in_use import list_written_volumes
@@ -46,7 +46,7 @@ def recall_folders(client: Client, stack: str, read_only: list[str], lenient: bo
     access = Access(client, lenient, 0)
     state = read_stack(access, stack)
     if any(parse_folder_path(stack, volume["Name"]) and not volume["Services"] for volume in state.volumes):
-        state = add_departed_services(access, replace(state, history=history.read_history(client, stack, state.level)))
+        state = add_departed_services(access, replace(state, history=history.read_history(client, stack)))
     return folder_reading.read_folder_kinds(client, state, read_only)
 
 
@@ -55,8 +55,8 @@ def read_stack(access: Access, stack: str) -> State:
     cluster: Cluster | None = access.ask("/swarm")
     if cluster is None:
         return State(stack)
-    level = volumes.read_feature_level(access.client)
-    managed = volumes.list_managed_volumes(access.client) if level >= levels.VOLUMES else []
+    level = read_feature_level(access.client)
+    managed = volumes.list_managed_volumes(access.client)
     pools = tuple(cluster.get("DefaultAddrPool") or DEFAULT_POOL)
     labels = cluster.get("Spec", {}).get("Labels", {})
     return State(stack, level, labels, all_services=list_services(access), volumes=managed, pools=pools)
@@ -75,7 +75,7 @@ def read_state(access: Access, services: Services, built: BuiltImages, desired: 
         networks=_read_networks(access, desired, options),
         blobs={kind: _read_blobs(access, kind, desired) for kind in KINDS},
         built=dict(built.found),
-        history=history.read_history(access.client, desired.name, state.level if manager else 0),
+        history=history.read_history(access.client, desired.name) if manager else [],
     )
     state = replace(state, former_stacks=_find_former_stacks(access.client, desired, state, options))
     with ThreadPoolExecutor(1) as pool:  # both wait for the hosts
@@ -97,7 +97,7 @@ def _find_former_stacks(client: Client, desired: Desired, state: State, options:
         return ()
     running = {labels_of(service).get(NAMESPACE) for service in state.all_services}
     owners = {stack for volume in state.volumes if (stack := volume.get("Stack")) and stack not in running}
-    histories = {stack: history.read_history(client, stack, state.level) for stack in sorted(owners - {state.stack})}
+    histories = {stack: history.read_history(client, stack) for stack in sorted(owners - {state.stack})}
     linked = {stack: it for stack, it in histories.items() if repositories.is_known(repositories.read_last_source(it))}
     return tuple(stack for stack, entries in linked.items() if repositories.is_same(origin, entries))
 
@@ -107,11 +107,11 @@ def _add_images_and_data(access: Access, services: Services, desired: Desired, s
     if not all(map(state.find_service, desired.services)):
         state = add_departed_services(access, state)
     state = replace(state, imageless=lost.find_imageless(access.client, desired, state))
-    if options.min_age is not None and state.level >= levels.TAG_CHECKS:
+    if options.min_age is not None and state.manager:
         seen = tags.read_tags(access.client, desired.name)
         state = replace(state, updates=updates.choose_updates(desired, state, seen, options.min_age))
     images = _resolve_images(services, desired, state, options)
-    if not state.manager or state.level < levels.KEPT_FOLDERS:
+    if not state.manager:
         return replace(state, images=images)
     asking = [short for short, given in desired.services.items() if not desired.stack_file and may_have_data(given)]
     declared = _list_build_folders(desired, state, images)
@@ -294,6 +294,6 @@ def _resolve_image(
     elif options.min_age is not None and not (has_lost_pin or copy):
         resolve = "changed" if update or "@" in declared else "always"
     services.pin(pin, current, declared, resolve, given["placement"]["platforms"], copy)
-    services.log_in(pin, current, renews=state.level < levels.ANONYMOUS_RETRY)
+    services.log_in(pin, current)
     spec = read_wanted(pin)
     return Image(image_of(spec), placement_of(spec).get("Platforms"), spec["Labels"].get(LOGIN_LABEL, ""))

@@ -129,7 +129,7 @@ class FailedRelease:
         report += command if reasons or leftovers else []
         migrations = [it for it in find_newer_jobs(former, state) if it not in self.plan.smoke_tests]
         report += [describe_migrations(migrations, old)] if old and migrations else []
-        advice = advise_data_restore(state.history, good.number, state.volumes, former, state.level)
+        advice = advise_data_restore(state.history, good.number, state.volumes)
         returned += map(state.to_short_name, plan.removed_services)
         plan.changes += self._remove_smoke_tests(state)
         advice = [*(advice if old and migrations else []), *([] if reasons or leftovers else command)]

@@ -12,7 +12,6 @@ from ..api.errors import ApiError, ClientError
 from ..resources import history
 from ..resources.previews import make_request, redirect_advice
 from ..resources.service import Services
-from ..rules import levels
 from ..rules.findings import Consent, Finding, describe_refusal
 from ..rules.grants import ACCESS, REJECTED
 from .changes import NO_IMAGE, Plan
@@ -93,8 +92,7 @@ def settle_findings(client: Client, plan: Plan, consent: Consent, warnings: list
 
 
 def _uses_key(review: Review) -> bool:
-    has_keys = review.state.manager and review.state.level >= levels.ACCESS_KEYS
-    return bool(has_keys and caller.read_access_key(review.client))
+    return bool(review.state.manager and caller.read_access_key(review.client))
 
 
 def _run_checks(review: Review) -> Iterator[Finding]:

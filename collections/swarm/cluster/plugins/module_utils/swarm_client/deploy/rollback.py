@@ -20,7 +20,6 @@ from ..resources.service import IMAGE
 from ..resources.service_table import OPTIONS
 from ..resources.service_values import mode_of, mode_options
 from ..resources.stack_successors import is_in_the_way
-from ..rules import levels
 from ..rules.findings import Finding
 from ..rules.job_labels import CRON, keep_waiting
 from . import progress
@@ -102,7 +101,7 @@ def plan_rollback(state: State, kept: dict[str, KeptService], spared: Collection
     """Plan the rollback to a deployment whose services are `kept`, by name. The `spared` ones stay as they are."""
     plan = Plan()
     once = {name for name, it in (state.services | kept).items() if _is_left_alone(it["Spec"], state)}
-    unscheduled = _remove_new_schedules({name: kept[name] for name in once & kept.keys() - set(spared)}, state, plan)
+    unscheduled = _remove_new_schedules({name: kept[name] for name in once & kept.keys() - set(spared)}, state)
     kept = kept | unscheduled
     left = {*(once - unscheduled.keys()), *spared, *_find_replaced(kept, state, spared)}
     restored = {name: it for name, it in sorted(kept.items()) if name not in left}
@@ -133,16 +132,13 @@ def plan_rollback(state: State, kept: dict[str, KeptService], spared: Collection
     return plan
 
 
-def _remove_new_schedules(one_shots: dict[str, KeptService], state: State, plan: Plan) -> dict[str, KeptService]:
+def _remove_new_schedules(one_shots: dict[str, KeptService], state: State) -> dict[str, KeptService]:
     """Return the kept jobs that have got a schedule since, with one that is never due. So no update runs them."""
     found: dict[str, KeptService] = {}
     for name, kept in sorted(one_shots.items()):
         spec, present = kept["Spec"], labels_of(state.services.get(name, {}))
         if CRON in present and mode_of(spec).endswith("-job"):
-            if state.level >= levels.MANUAL_JOBS:
-                found[name] = {**kept, "Spec": {**spec, "Labels": keep_waiting(present, spec["Labels"])}}
-            else:
-                plan.warn(NOT_APPLIED, name, f"job {name} keeps its schedule until all hosts are upgraded")
+            found[name] = {**kept, "Spec": {**spec, "Labels": keep_waiting(present, spec["Labels"])}}
     return found
 
 

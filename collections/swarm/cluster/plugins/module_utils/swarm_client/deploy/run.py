@@ -46,7 +46,6 @@ def deploy_project(deployment: Deployment, build: Build = build_and_plan) -> Non
 def _check_tags(deployment: Deployment) -> None:
     """Let the cluster see the newest digests, so that their age begins to count. A dry run does that too."""
     if deployment.options.min_age is not None and deployment.access.ask("/swarm"):
-        tags.require_level(deployment.client, "a minimum age")
         write_once(lambda: tags.check_tags(deployment.client, deployment.desired.name))
 
 

@@ -8,7 +8,6 @@ from dataclasses import replace
 from ..resources import history, repositories
 from ..resources.origins import Lineage
 from ..resources.stack_variables import list_variables
-from ..rules import levels
 from ..rules.variable_expiry import EXPIRY_NOTICE
 from .changes import Plan
 from .deployment import Deployment
@@ -39,9 +38,9 @@ def remove_stack(deployment: Deployment) -> None:
         with report_kills(deployment):
             _submit_changes(deployment, release.plan, lock)
         client, state = deployment.client, release.state
-        if state.history or (release.plan.changes and state.level >= levels.KEPT_LOGS):
+        if state.history or release.plan.changes:
             history.delete_history(client, state.stack)
-        if state.history and state.level >= levels.VARIABLE_EXPIRY and list_variables(client, state.stack):
+        if state.history and list_variables(client, state.stack):
             deployment.outcome.warnings.append(f"the stored variables of {state.stack} stay. {EXPIRY_NOTICE}")
 
 

@@ -105,7 +105,7 @@ class State:
     """Objects are as the API returns them, and by name."""
 
     stack: str
-    level: int = levels.KEPT_FOLDERS
+    level: int = levels.OLDEST
     labels: dict[str, str] = field(default_factory=dict)  # the cluster's
     manager: str = ""  # the id of the node that answers; "" without a cluster
     nodes: list[Node] = field(default_factory=list)
@@ -131,7 +131,7 @@ class State:
     former_stacks: tuple[str, ...] = ()  # of a new stack: those of its repository that are down and have volumes
     contested_names: frozenset[tuple[str, str]] = frozenset()  # of secrets and configs, each with its kind
     moved_files: dict[str, dict[str, FileOwner]] = field(default_factory=dict)  # by service and target; private ones
-    survey: tuple[HostSurvey, ...] = ()  # what the cluster did not create; empty with a manager before 0.9
+    survey: tuple[HostSurvey, ...] = ()  # what the cluster did not create
     pools: tuple[str, ...] = DEFAULT_POOL  # from which new networks get their subnets
     compose_subnets: tuple[str, ...] | None = None  # in a move: those that Compose's containers leave
 
@@ -156,9 +156,7 @@ class State:
 
     @property
     def backup_passwords(self) -> set[str]:
-        """Return the secrets that existing backups may need, whatever the labels say now.
-
-        Agents report them from 0.7 on."""
+        """Return the secrets that existing backups may need, whatever the labels say now."""
         return {name for volume in self.volumes for name in volume.get("BackupPasswords", ())}
 
     def to_full_name(self, short: str) -> str:

@@ -23,7 +23,6 @@ from ..resources.health import problems, short_by_drains
 from ..resources.routes import ROUTER_LABEL, describe_router_problem, read_routers, read_routes
 from ..resources.typed_cluster import summarize_nodes, update_node
 from ..resources.volumes import list_managed_volumes
-from ..rules import levels
 from ..rules.remedies import Action, advise_verb
 from .readiness import list_completed_services
 
@@ -39,10 +38,10 @@ def has_begun(node: Json) -> bool:
 
 
 def format_reboot_state(node: Json) -> str:
-    """Return a node's reboot state for a table. It is "-" for an old agent or a host that is down."""
+    """Return a node's reboot state for a table. It is "-" for a host that is down."""
     if has_begun(node):
         return "begun"
-    if node["feature_level"] < levels.REBOOTS or node["state"] != "ready":
+    if node["state"] != "ready":
         return "-"
     reason = node.get("reboot", "")
     return reason if reason.startswith("unknown") else f"needed ({reason})" if reason else "no"
@@ -113,9 +112,7 @@ class Absence:
 
     def read_status(self, *, with_names: bool = True) -> schema.Absence:
         """Return the effects and the progress of the node's absence."""
-        status: schema.Absence | None = self._client.find(f"/swarm-agent/v1/absences/{self._id}", names=int(with_names))
-        if status is None:
-            raise make_too_old_error()
+        status: schema.Absence = self._client.get(f"/swarm-agent/v1/absences/{self._id}", names=int(with_names))
         return status
 
     def check(self, accepted: Collection[str]) -> schema.Absence:
@@ -125,7 +122,6 @@ class Absence:
             if has_begun(other) and other["id"] != self._id:
                 raise ClientError(f"the reboot of {other['hostname']} has not ended; reboot that host first")
         if not has_begun(node):
-            self.read_status(with_names=False)  # an old agent is refused without a wait
             if node["availability"] == "pause":
                 raise ClientError(
                     f"{self.host} is paused, so its tasks would not start again after a reboot; activate or drain it"
@@ -255,11 +251,6 @@ class Absence:
         found = [*self._list_node_problems(), *answer["OtherPaths"]]
         found += problems(nodes, services, [], ignored, managers=False)
         return list(dict.fromkeys([*found, *(text for name, text in unsettled.items() if name not in ignored)]))
-
-
-def make_too_old_error() -> ClientError:
-    """Return the error for an agent that lacks the routes of a planned reboot."""
-    return ClientError("the agents are too old for a planned reboot", remedy=f"upgrade them with {Action.UPGRADE()}")
 
 
 def _advise_ignoring() -> str:

@@ -67,8 +67,6 @@ def extend_key(
         "ExpiresAt": key["ExpiresAt"] if expires_at is None else expires_at,
     }
     answer = client.call("POST", KEYS, {"replace": True, "dry-run": dry_run, "updated-at": key["UpdatedAt"]}, body)
-    if allow and "Exposes" not in answer:
-        answer["Warnings"].append("this cluster runs an older release, which does not say what a privilege exposes")
     return parse_answer(KeyChange, answer)
 
 

@@ -6,6 +6,7 @@ from collections.abc import Collection, Iterator
 
 from ..api.client import Client
 from ..api.errors import ClientError
+from ..api.levels import read_feature_level
 from ..api.objects import list_services, list_tasks
 from ..api.parts import hostname_of, node_state_of, runs_as_job
 from ..api.reading import Access
@@ -15,7 +16,6 @@ from ..deploy.data.storage import read_fixed_host
 from ..resources import volumes
 from ..resources.cluster import node_summary
 from ..resources.kills import KillWatch
-from ..resources.volumes import read_feature_level
 from ..rules import levels
 from ..rules.remedies import Action
 from .absence import find_lost_folders, format_cost, has_begun
@@ -39,7 +39,7 @@ def check_drain(
     Raises ClientError if it would stop a service, or lose data or files, without consent."""
     moving = [volume for volume in volumes.list_owned_volumes(client, node["ID"]) if volume["Services"]]
     warnings += [volume["MoveWarning"] for volume in moving if volume.get("MoveWarning")]
-    left: list[DataWarning] = client.find("/swarm-agent/v1/volume-warnings", node=node["ID"]) or []
+    left: list[DataWarning] = client.get("/swarm-agent/v1/volume-warnings", node=node["ID"])
     warnings += [it["Text"] for it in left if it.get("Backups")]
     stopped = _list_stopped_services(client) if "service" in accepted else []  # a second run finds them so
     is_ready, is_rebooting = node["Status"]["State"] == "ready", has_begun(node_summary(node))

@@ -9,14 +9,12 @@ from dataclasses import dataclass, field, replace
 from typing import cast
 
 from ..api.answers import Json, parse_answer
-from ..api.client import Client
 from ..api.errors import ClientError, convert_error
 from ..api.polling import Tell
 from ..api.schema import VolumeInfo
 from ..resources import backup_lists, volume_changes
 from ..resources.backup_jobs import Backup, Jobs
-from ..resources.volumes import list_managed_volumes, make_volume_path, read_backups, require_release
-from ..rules import levels
+from ..resources.volumes import list_managed_volumes, make_volume_path, read_backups
 from ..rules.backup_frames import FrameKind, clean_path
 from ..rules.words import format_count, join_names
 from ..transport.streams import open_stream
@@ -59,11 +57,6 @@ class Reading:
         self._stream.close()
 
 
-def require_level(client: Client) -> None:
-    """Refuse a cluster whose hosts cannot read from a backup."""
-    require_release(client, levels.BACKUP_READS, "reading from a backup", "restore the whole backup into a new volume")
-
-
 def read_path(path: str) -> str:
     """Validate and normalize a path in a volume."""
     with convert_error(ValueError):
@@ -73,7 +66,6 @@ def read_path(path: str) -> str:
 def find_backup(jobs: Jobs, name: str, term: str) -> Backup:
     """Return the backup for an id, a time or ""."""
     backup_lists.read_time(term)
-    require_level(jobs.client)
     return backup_lists.refresh_list(jobs, name).choose_backup(term, jobs.tell)
 
 

@@ -6,30 +6,19 @@ from collections import defaultdict
 
 from ..api.client import Client
 from ..api.schema import DefaultBackupsReport, DefaultBackupsRequest
-from ..resources import volumes
-from ..rules import levels
 from ..rules.words import format_count, format_size
 from . import usage
 
 PATH = "/swarm-agent/v1/default-backups"
-OFF = DefaultBackupsReport(IsOn=False, PasswordSecret="", Keep="", Zone="", Volumes=[], Changed=False)
 
 
 def read_status(client: Client) -> DefaultBackupsReport:
-    """An older cluster has none."""
-    report: DefaultBackupsReport = OFF
-    if volumes.read_feature_level(client) >= levels.DEFAULT_BACKUPS:
-        report = client.get(PATH)
+    report: DefaultBackupsReport = client.get(PATH)
     return report
-
-
-def require_level(client: Client) -> None:
-    volumes.require_release(client, levels.DEFAULT_BACKUPS, "a default for backups", "give each service backup labels")
 
 
 def turn_on(client: Client, password: str, keep: str, zone: str, *, dry_run: bool = False) -> DefaultBackupsReport:
     """An empty value stays as it is."""
-    require_level(client)
     report: DefaultBackupsReport = client.post(
         PATH, DefaultBackupsRequest(Password=password, Keep=keep, Zone=zone, DryRun=dry_run)
     )

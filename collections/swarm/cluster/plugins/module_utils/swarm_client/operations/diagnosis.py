@@ -6,39 +6,34 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from ..api.client import Client, join_path
-from ..api.errors import ApiError, ClientError, Kind
-from ..api.levels import lacks_call
+from ..api.errors import ApiError
 from ..api.schema import LossReport, Overlap
-from ..rules import levels
 
 LOSSES = "/swarm-agent/v1/losses"
 
 
 @dataclass(frozen=True)
 class ProblemList:
-    """The problems, the worst first. `unknown`: why there may be others. `level`: the cluster's feature level."""
+    """The problems, the worst first. `unknown`: why there may be others."""
 
     problems: list[dict[str, str]] = field(default_factory=list)
     unknown: str = ""
-    level: int = 0
 
 
 def read_problems(client: Client) -> ProblemList:
     """Return the cluster's problems. Only a manager knows all of them. Raises NoAnswer."""
     overlaps = []
     try:
-        overlaps = [_describe_overlap(overlap) for overlap in client.find("/swarm-agent/v1/overlaps") or ()]
+        overlaps = [_describe_overlap(overlap) for overlap in client.get("/swarm-agent/v1/overlaps")]
         summary = client.get("/swarm-agent/v1/ui/summary")
     except ApiError as error:
-        is_old = error.is_absence and lacks_call(client, error, levels.PROBLEMS)  # a worker's refusal says more
-        why = "this agent is too old to list problems" if is_old else error.text
-        return ProblemList(overlaps, unknown=why)
+        return ProblemList(overlaps, unknown=error.text)
     problems = sorted([*summary["problems"], *overlaps], key=lambda problem: not is_error(problem))
-    return ProblemList(problems, level=summary.get("level", 0))
+    return ProblemList(problems)
 
 
 def read_advice(client: Client) -> list[dict[str, str]]:
-    """Return what is worth doing although nothing fails. Workers and older agents have no advice. Raises NoAnswer."""
+    """Return what is worth doing although nothing fails. Workers have no advice. Raises NoAnswer."""
     return list(client.optional("/swarm-agent/v1/ui/advice") or ())
 
 
@@ -54,16 +49,9 @@ def is_error(problem: dict[str, str]) -> bool:
 
 def predict_loss(client: Client, nodes: Sequence[str], *, of_all: bool = False) -> LossReport:
     """Return the effects of losing these nodes at once, or all nodes. By default, report on each node separately."""
-    try:
-        if of_all or len(nodes) > 1:
-            query = {"all": "1"} if of_all else {"nodes": ",".join(nodes)}
-            report: LossReport = client.get("/swarm-agent/v1/joint-loss", **query)
-        else:
-            report = client.get(join_path(LOSSES, nodes[0]) if any(nodes) else LOSSES)
-        return report
-    except ApiError as error:
-        if error.kind == Kind.UNKNOWN_ROUTE:
-            raise ClientError(
-                "this manager's agent is too old for this prediction", remedy="upgrade it to 0.7"
-            ) from None
-        raise
+    if of_all or len(nodes) > 1:
+        query = {"all": "1"} if of_all else {"nodes": ",".join(nodes)}
+        report: LossReport = client.get("/swarm-agent/v1/joint-loss", **query)
+    else:
+        report = client.get(join_path(LOSSES, nodes[0]) if any(nodes) else LOSSES)
+    return report

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import Any, NamedTuple
 
 from ..api.client import Client, join_path
-from ..api.errors import ClientError, Kind
+from ..api.errors import ClientError
 from ..api.schema import HostDisks, JudgedCopy
 
 DISKS, COPIES = "/swarm-agent/v1/disks", "/swarm-agent/v1/set-aside"
@@ -57,9 +57,4 @@ def delete_copy(client: Client, copy: JudgedCopy) -> None:
 def _call_api(client: Client, method: str, path: str, node: str | None, **query: object) -> Any:
     if node == "":
         raise ClientError("the host's name is empty")
-    try:
-        return client.with_timeout(max(client.timeout, PATIENCE)).call(method, path, {"node": node, **query})
-    except ClientError as error:
-        if error.kind == Kind.UNKNOWN_ROUTE:
-            raise ClientError("the manager runs a release before 0.8; upgrade the cluster first") from None
-        raise
+    return client.with_timeout(max(client.timeout, PATIENCE)).call(method, path, {"node": node, **query})

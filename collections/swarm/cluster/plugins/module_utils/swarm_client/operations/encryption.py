@@ -14,8 +14,8 @@ PROGRESS = 10.0  # seconds between the lines of a wait
 
 
 def read_report(client: Client) -> Json:
-    """Return the setting, and what each host does. It is empty if the agent is too old to encrypt all traffic."""
-    return dict(client.find(PATH) or {})
+    """Return the setting, and what each host does."""
+    return dict(client.get(PATH))
 
 
 def read_stored_setting(cluster: Json) -> str:

@@ -9,8 +9,6 @@ from ..api.errors import ClientError
 from ..api.polling import poll, read_patiently
 from ..api.schema import MaintenanceSettings, MaintenanceStatus, RouteList, RouterStatus
 from ..resources.routes import read_routes
-from ..resources.volumes import read_feature_level, require_release
-from ..rules import levels
 
 PATH = "/swarm-agent/v1/maintenance"
 RETRY_AFTER = 300  # seconds
@@ -25,8 +23,9 @@ _STORED = "the change is stored, and each router applies it as soon as it can; `
 
 
 def read_maintenance(client: Client, stack: str) -> MaintenanceStatus:
-    """Return the stack's state. A cluster of an earlier release has no maintenance mode."""
-    return client.get(join_path(PATH, stack)) if read_feature_level(client) >= levels.MAINTENANCE else OFF
+    """Return the stack's state."""
+    state: MaintenanceStatus = client.get(join_path(PATH, stack))
+    return state
 
 
 def build_settings(allow: Sequence[str], retry_after: int, page: str) -> MaintenanceSettings:
@@ -39,7 +38,6 @@ def start_maintenance(
     client: Client, stack: str, settings: MaintenanceSettings, user: str, dry_run: bool = False
 ) -> MaintenanceStatus:
     """Store the settings in place of earlier ones, and return the new state."""
-    require_release(client, levels.MAINTENANCE, "maintenance mode")
     request = {"Settings": settings, "User": user, "DryRun": dry_run}
     state: MaintenanceStatus = client.post(join_path(PATH, stack), request)
     return state

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from ..api import polling
 from ..api.client import Client
-from ..api.errors import ClientError, Kind
+from ..api.errors import ClientError
 from ..api.polling import FOREVER, Tell, ignore, poll, read_patiently
 from ..api.schema import KeyRights, OffsiteChange, OffsiteHealth, OffsiteStatus
 from ..resources.backup_jobs import STATE
@@ -18,7 +18,6 @@ _VERDICTS = {
     "unprotected": "The off-site copy is not protected against stolen keys",
     "unusable": "The off-site copy cannot work",
 }
-_UNTESTED: KeyRights = {"Protection": "untested", "Summary": "the test needs agents of release 0.8"}
 OFF: OffsiteStatus = {"Repository": "", "Paused": False, "Copies": []}
 
 
@@ -39,10 +38,8 @@ def describe_rights(rights: KeyRights) -> str:
 
 
 def read_status(client: Client) -> OffsiteStatus:
-    """Return the status, with the state's copy first. For an agent before 0.7, the error has the kind UNKNOWN_ROUTE."""
-    status: OffsiteStatus | None = client.find(PATH)
-    if status is None:
-        raise ClientError("an off-site copy needs release 0.7", remedy="upgrade the agents", kind=Kind.UNKNOWN_ROUTE)
+    """Return the status, with the state's copy first."""
+    status: OffsiteStatus = client.get(PATH)
     return status
 
 
@@ -52,7 +49,7 @@ def set_repository(
     """Test the repository and the permissions of its keys, and store both."""
     request = {"Repository": repository, "Keys": keys, "Password": password, "DryRun": dry_run}
     change: OffsiteChange = client.post(PATH, request)
-    return {"Rights": _UNTESTED, **change}  # an older agent does not test them
+    return change
 
 
 def start_sync(client: Client, *, init: bool = False, resume: bool = False) -> None:

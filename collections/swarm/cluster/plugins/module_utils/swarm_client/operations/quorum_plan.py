@@ -126,13 +126,6 @@ class Survey:
                     f"{name} is locked, so its state cannot be read. To unlock it, {Action.UNLOCK()}. A dry run "
                     "does not unlock it."
                 )
-            if report["State"] == "old":
-                raise Refusal(
-                    f"the manager {name} runs a release before 0.7, so its state cannot be read without a quorum. "
-                    "Start the other managers if you can. If they are switched off permanently, "
-                    "run `docker --context swarm swarm init --force-new-cluster` on one manager, "
-                    f"and then {Action.REPLACE_HOST('HOST')} for each lost host."
-                )
 
     def _explain_missing_managers(self) -> Refusal:
         if following := [name for name, it in self.members.items() if it["HasLeader"]]:

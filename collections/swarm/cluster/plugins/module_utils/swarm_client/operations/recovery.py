@@ -25,7 +25,6 @@ from ..resources.cluster import find_node, node_summary, read_labels, service_su
 from ..resources.previews import omit_preview_volumes
 from ..resources.typed_cluster import summarize_nodes, update_node, update_service
 from ..resources.volumes import make_volume_path, read_backups
-from ..rules import levels
 from ..rules.remedies import Action, advise_verb
 from . import offsite, recovery_plan, restore_plan, volume_recovery
 from .recovery_plan import is_lost, is_worse
@@ -196,8 +195,6 @@ class Recovery:
             raise ClientError("\n".join([*refusals, alternative]))
 
     def _find_imageless_services(self) -> dict[str, str]:
-        if volumes.read_feature_level(self._client) < levels.IMAGE_COPIES:
-            return {}
         images = image_copies.await_copies(self._client, self._patience, lambda image: image["State"] == "checking")
         return recovery_plan.find_imageless_services(images, list_services(self._client))
 
@@ -350,7 +347,7 @@ class Recovery:
             if error.status >= 500:
                 advice = f"If they are on, run {advise_verb('state backup')}."
                 return [f"Cannot tell whether state backups are on: {error.reason}. {advice}"]
-            return []  # state backups are off, or the cluster is too old for them
+            return []  # state backups are off
         try:
             Jobs(self._client, min(STATE_TIMEOUT, self._timeout)).run(STATE, "backups", {})
             lines = ["A new state backup has the current nodes."]

@@ -40,7 +40,7 @@ def plan_restores(jobs: Jobs, state: State, entry: Entry, number: int) -> list[D
         cause = f"no deployment after {number} has made a backup, so nothing was changed"
         raise ClientError(cause, remedy="roll back without --with-data, or see `swarm volume backups`")
     if any(backup["Snapshot"]["Dump"] for backup in backups):
-        advice = advise_data_restore(state.history, number, state.volumes, {}, state.level)
+        advice = advise_data_restore(state.history, number, state.volumes)
         raise ClientError("\n".join(["the cluster cannot load a dump, so nothing was changed", *advice]))
     last, names = state.history[-1], {backup["Volume"] for backup in backups}
     own = [volume for volume in state.volumes if volume["Name"] in names]

@@ -6,10 +6,8 @@ import time
 from collections.abc import Sequence
 
 from ..api.client import Client
-from ..api.errors import ApiError, ClientError
-from ..api.levels import lacks_call
+from ..api.errors import ClientError
 from ..api.schema import UsageReport
-from ..rules import levels
 from ..rules.typed_times import parse_time
 from ..rules.values import SECOND
 
@@ -39,12 +37,7 @@ def read_usage(
 ) -> UsageReport:
     """Return the present figures, and with `seconds` their history in about `points` steps. Raises ClientError."""
     query = {"of": ",".join(parts), "seconds": seconds, "points": points}
-    try:
-        report: UsageReport = client.get(PATH, **query, stack=stack or None, names=",".join(names) or None)
-    except ApiError as error:
-        if lacks_call(client, error, levels.USAGE):
-            raise ClientError("the manager runs a release before 0.10", remedy="see `swarm upgrade`") from None
-        raise
+    report: UsageReport = client.get(PATH, **query, stack=stack or None, names=",".join(names) or None)
     return report
 
 

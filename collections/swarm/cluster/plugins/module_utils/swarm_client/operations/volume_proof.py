@@ -9,7 +9,7 @@ from ..api.schema import ProofHealth, ProofOutcome
 from ..resources import backup_jobs
 from ..resources.backup_jobs import Jobs, Started
 from ..resources.volumes import make_volume_path
-from ..rules.remedies import Action, advise_verb
+from ..rules.remedies import advise_verb
 
 WEAK_VERDICTS = ("restored", "started")
 """The proof has succeeded, although nothing has checked the service's data."""
@@ -17,11 +17,7 @@ WEAK_VERDICTS = ("restored", "started")
 
 def has_backup(client: Client, name: str) -> bool:
     """Return whether the volume has a backup to prove. Raises ClientError."""
-    health: ProofHealth | None = client.find(make_volume_path(name, "proof"))
-    if health is None:
-        raise ClientError(
-            "this host's agent is too old for proofs (restore tests)", remedy=f"upgrade it with {Action.UPGRADE()}"
-        )
+    health: ProofHealth = client.get(make_volume_path(name, "proof"))
     return health["State"] != "none"
 
 

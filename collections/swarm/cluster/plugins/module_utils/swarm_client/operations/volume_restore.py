@@ -13,14 +13,10 @@ from ..api.polling import ignore
 from ..api.schema import Backups
 from ..resources import backup_lists, volumes
 from ..resources.backup_jobs import JobFailed, Jobs, RestorePlan, Started
-from ..rules import levels
 
 
 def plan_restore(jobs: Jobs, name: str, request: Json) -> RestorePlan:
     """Return what the restore would do. Raises ClientError if a service would run on data of different times."""
-    if request.get("Together"):
-        alternative = "stop the service, restore each volume, and start it again"
-        volumes.require_release(jobs.client, levels.JOINT_RESTORES, "--together", alternative)
     is_alone = request.get("To") or request.get("AllowMix")
     partners = () if is_alone else volumes.read_backups(jobs.client, name).get("Partners", ())
     _refresh_partners(jobs, partners, request)

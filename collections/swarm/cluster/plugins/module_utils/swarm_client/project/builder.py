@@ -164,7 +164,6 @@ class LocalBuilder:
         with tempfile.NamedTemporaryFile() as upload:
             try:
                 if recipe["folder"]:
-                    present([])  # an older manager says so here
                     with pack_context(subject, self._builds[digest]) as archive:
                         write_upload(upload, b"", [archive])
                 else:

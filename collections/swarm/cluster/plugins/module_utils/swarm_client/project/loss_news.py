@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 from ..api.client import Client
-from ..api.errors import ClientError, Kind
+from ..api.errors import ClientError
 from ..api.schema import LossFinding, LossReport
 from ..deploy.changes import Plan
 from ..rules.words import format_count, join_names
 from .inputs import is_pipeline
 
-_OF_THE_CLUSTER = ("quorum", "state")  # older agents list these for a stack too
 _OPTIONS = ("mode", "replicas", "mounts", "labels", "publish", "placement", "reservations", "restart_config")
 """The options that decide what a service loses with a host. Each new service has a mode."""
 
@@ -41,8 +40,7 @@ class LossNews:
             report: LossReport = self._client.get("/swarm-agent/v1/losses", stack=self._stack)
             return report
         except ClientError as error:
-            if error.kind != Kind.UNKNOWN_ROUTE:  # agents before 0.6
-                self._warnings.append(f"cannot tell what the loss of a host would cost: {error}")
+            self._warnings.append(f"cannot tell what the loss of a host would cost: {error}")
             return {}
 
 
@@ -76,7 +74,7 @@ def _list_findings(report: LossReport) -> list[tuple[str, LossFinding]]:
 
 def _list_costs(report: LossReport) -> list[tuple[str, LossFinding]]:
     """Return the findings in which the stack loses something, each with its host. Those about data come first."""
-    own = [(host, it) for host, it in _list_findings(report) if it.get("Cost") and it["Kind"] not in _OF_THE_CLUSTER]
+    own = [(host, it) for host, it in _list_findings(report) if it.get("Cost")]
     return sorted(own, key=lambda pair: pair[1]["Kind"] != "volume")
 
 

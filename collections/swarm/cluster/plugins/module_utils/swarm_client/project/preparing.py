@@ -23,7 +23,6 @@ from ..resources import previews
 from ..resources.history import read_history
 from ..resources.origins import Origin
 from ..resources.stack_variables import list_variables, read_variables
-from ..resources.volumes import read_feature_level
 from ..rules.preview_names import SEPARATOR, name_set
 from .building import Building
 from .origin import read_origin
@@ -111,4 +110,4 @@ def _check_linked_name(client: Client, project: Project) -> None:
 
 def _has_stack(client: Client, stack: str) -> bool:
     services = list_services(client, filters=make_stack_filter(stack))
-    return bool(services or read_history(client, stack, read_feature_level(client)))
+    return bool(services or read_history(client, stack))

@@ -33,7 +33,7 @@ class Backup:
     generation: int = 0
     number: int = 0
     hostname: str = ""
-    cause: str = ""  # scheduled, manual or automatic; empty below level 6
+    cause: str = ""  # scheduled, manual or automatic; empty if it was made before release 0.8
     json: Snapshot = field(default_factory=Snapshot)
 
     @property

@@ -4,10 +4,7 @@ from __future__ import annotations
 
 from ..api.answers import Json
 from ..api.client import Client, join_path
-from ..api.errors import ApiError
-from ..api.levels import lacks_call
 from ..api.schema import Explanation
-from ..rules import levels
 from .logs import read_last_lines
 
 EXPLAIN = "/swarm-agent/v1/explain"
@@ -16,13 +13,8 @@ TASKS_AT_ONCE = 50
 
 
 def read_causes(client: Client, stack: str) -> dict[str, str]:
-    """Return why each of a stack's stored tasks has ended, by task id. An older cluster knows no causes."""
-    try:
-        return dict(client.get("/swarm-agent/v1/ends", stack=stack))
-    except ApiError as error:
-        if error.status != 403 and not lacks_call(client, error, levels.END_RECORDS):  # 403: a key, an unknown call
-            raise
-        return {}
+    """Return why each of a stack's stored tasks has ended, by task id."""
+    return dict(client.get("/swarm-agent/v1/ends", stack=stack))
 
 
 def read_explanation(client: Client, term: str, kind: str = "", lines: int = LAST_LINES) -> Json:

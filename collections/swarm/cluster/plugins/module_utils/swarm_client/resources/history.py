@@ -1,4 +1,4 @@
-"""Reads and extends the history that the cluster keeps of a stack's deployments. Below feature level 4 it has none."""
+"""Reads and extends the history that the cluster keeps of a stack's deployments."""
 
 from __future__ import annotations
 
@@ -10,8 +10,6 @@ from ..api.client import Client
 from ..api.errors import ClientError
 from ..api.failover import write_once
 from ..api.schema import DeploymentBackup, Ending, KeptService
-from ..rules import levels
-from . import volumes
 from .origins import Entry, Origin, make_beginning, parse_entry
 
 PATH = "/swarm-agent/v1/deployments"
@@ -21,9 +19,9 @@ FORWARD, DOWN, MIXED = "forward", "down", "mixed"
 A deployment of some services may leave others of an unfinished release."""
 
 
-def read_history(client: Client, stack: str, level: int) -> list[Entry]:
+def read_history(client: Client, stack: str) -> list[Entry]:
     """Return a stack's deployments, oldest first."""
-    return [parse_entry(it) for it in client.get(PATH, stack=stack)] if level >= levels.HISTORY else []
+    return [parse_entry(it) for it in client.get(PATH, stack=stack)]
 
 
 def find_last_success(entries: Sequence[Entry]) -> Entry:
@@ -63,7 +61,7 @@ def delete_history(client: Client, stack: str) -> None:
 
 def read_kept_image_ids(client: Client, stack: str) -> set[str]:
     """Return the images that a rollback may need."""
-    entries = read_history(client, stack, volumes.read_feature_level(client))
+    entries = read_history(client, stack)
     return {image.partition("@")[2] for entry in entries for image in entry.images} - {""}
 
 
@@ -71,10 +69,10 @@ class Recorder:
     """Records one deployment. `origin` has the initial fields of its entry. An error only adds a warning."""
 
     def __init__(
-        self, client: Client, stack: str, level: int, origin: Origin, warnings: list[str], earlier: Sequence[Entry]
+        self, client: Client, stack: str, origin: Origin, warnings: list[str], earlier: Sequence[Entry]
     ) -> None:
         self._client, self._stack, self._origin, self._warnings = client, stack, origin, warnings
-        self._entry: Entry | None = None if level >= levels.HISTORY else Entry()
+        self._entry: Entry | None = None
         self.allowed: dict[str, str] = {}  # the waived findings; a plan after the builds may add some
         self._earlier = {entry.id for entry in earlier}
         self.is_whole = False  # an end at this moment would leave no mix of two releases
@@ -99,7 +97,7 @@ class Recorder:
     def _find_own_entry(self, result: str) -> Entry | None:
         """Return this deployment's entry if it has this result. Under the lock, only the agent adds another entry,
         for a stack without a history, and that has no user."""
-        new = [it for it in read_history(self._client, self._stack, levels.HISTORY) if it.id not in self._earlier]
+        new = [it for it in read_history(self._client, self._stack) if it.id not in self._earlier]
         return next((entry for entry in new[-1:] if entry.user and entry.result == result), None)
 
     def resume(self, entries: list[Entry]) -> None:

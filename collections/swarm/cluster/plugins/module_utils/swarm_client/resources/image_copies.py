@@ -8,7 +8,6 @@ from ..api.client import Client
 from ..api.errors import ClientError
 from ..api.polling import poll, poll_until
 from ..api.schema import HostImage, ImageSafety
-from ..rules.reasons import lacks_image
 from .service_values import image_name
 
 PATH = "/swarm-agent/v1/images"
@@ -22,7 +21,7 @@ def list_image_hosts(client: Client, name: str) -> list[HostImage]:
 
 def describe_silence(hosts: Iterable[HostImage]) -> str:
     """Return the hosts that are up and have not said whether they have an image, with their reasons; or ""."""
-    silent = (it for it in hosts if it.get("Ready") and "Error" in it and not lacks_image(it))
+    silent = (it for it in hosts if it.get("Ready") and "Error" in it and not it.get("Absent"))
     return "; ".join(f"{it['Hostname']}: {it['Error']}" for it in silent)
 
 

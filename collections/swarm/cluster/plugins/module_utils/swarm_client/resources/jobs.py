@@ -7,8 +7,6 @@ from ..api.errors import ClientError
 from ..api.parts import labels_of, runs_as_job
 from ..api.polling import FOREVER, Tell, ignore, poll, read_patiently
 from ..api.schema import JobRuns, ListedRun, Service
-from ..rules import levels
-from .volumes import require_release
 
 SUCCEEDED = "succeeded"
 _OPEN = ("running", "retrying")
@@ -23,11 +21,6 @@ def is_job(service: Service) -> bool:
 def is_scheduled(service: Service) -> bool:
     """Return whether a service is a job that runs on a schedule."""
     return "swarm.job.cron" in labels_of(service)
-
-
-def require_level(client: Client) -> None:
-    """Refuse a cluster that records no runs."""
-    require_release(client, levels.JOB_RUNS, "listing and starting job runs")
 
 
 def read_runs(client: Client, name: str) -> JobRuns:

@@ -30,6 +30,6 @@ class KillWatch:
                 answer: RecentKills = self._client.get(PATH, stack=stack or None, seconds=seconds)
                 if not answer["Stopping"]:
                     break
-        except ClientError:  # an older cluster lacks the call, and a lost one has an error of its own
+        except ClientError:  # a lost cluster has an error of its own
             return []
         return list(dict.fromkeys(it["Text"] for it in answer["Kills"] if host in ("", it["Host"])))

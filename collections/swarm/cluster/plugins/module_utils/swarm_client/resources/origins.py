@@ -98,7 +98,7 @@ class Entry(Revision):
 
 
 def parse_entry(found: Deployment) -> Entry:
-    """Return the entry for a deployment in the API's format. An older agent omits the later fields."""
+    """Return the entry for a deployment in the API's format. An entry of an earlier release lacks the later fields."""
     source, lineage, inputs = found.get("Source"), found.get("Lineage", {}), found.get("Inputs", {})
     return Entry(
         user=found.get("User", ""),

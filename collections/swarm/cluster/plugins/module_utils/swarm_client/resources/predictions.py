@@ -4,19 +4,17 @@ from __future__ import annotations
 
 from ..api.client import Client
 from ..api.errors import ClientError
-from ..api.levels import lacks_call
 from ..api.schema import Proposal, Rejection
-from ..rules import levels
 
 REFUSED_NOW = "the cluster would refuse this now: "
 
 
 def predict_refusals(client: Client, proposal: Proposal) -> list[str]:
-    """Let the cluster try a change without storing it. An older agent and a host without a cluster predict nothing."""
+    """Let the cluster try a change without storing it. A host without a cluster predicts nothing."""
     try:
         rejections: list[Rejection] = client.post("/swarm-agent/v1/validate", {"Changes": [proposal]})
     except ClientError as error:
-        if not error.no_cluster and not lacks_call(client, error, levels.VALIDATION, on_any_host=True):
+        if not error.no_cluster:
             raise
         return []
     return [REFUSED_NOW + rejection["Message"] for rejection in rejections]

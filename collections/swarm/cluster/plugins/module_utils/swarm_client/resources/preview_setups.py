@@ -8,13 +8,13 @@ from dataclasses import dataclass
 from ..api import caller
 from ..api.client import Client, join_path
 from ..api.errors import ClientError
+from ..api.levels import require_release
 from ..api.schema import PreviewSettings, PreviewSetupInfo
 from ..rules import levels
 from ..rules.preview_names import name_set
 from . import history, inputs
 from .previews import DEFAULTS, SETUPS, build_settings, find_setup
 from .stack_variables import Variables, read_variables
-from .volumes import require_release
 
 
 @dataclass(frozen=True)
@@ -32,7 +32,6 @@ class SetupChange:
 
 def change_setup(client: Client, project: str, given: PreviewSettings, dry_run: bool = False) -> SetupChange:
     """Store the given settings. The others stay as they are, or begin with their defaults. Raises ClientError."""
-    require_release(client, levels.PREVIEWS, "a preview")
     caller.require_administrator(client, "`swarm preview set`")
     setup = find_setup(client, project)
     if setup is None and "Domain" not in given:
@@ -40,8 +39,6 @@ def change_setup(client: Client, project: str, given: PreviewSettings, dry_run: 
         raise ClientError(f"previews are not set up for {project}", remedy=remedy)
     before = setup["Settings"] if setup else {}
     wanted = build_settings(DEFAULTS) | _select_lasting(before, given) | given
-    if wanted.get("Isolated"):  # an older agent would ignore the setting
-        require_release(client, levels.ISOLATED_PREVIEWS, "an isolated preview")
     if "Login" in wanted:
         require_release(client, levels.SAFE_DEFAULTS, "the login of previews")
     stored: PreviewSetupInfo = client.call("POST", join_path(SETUPS, project), {"dry-run": dry_run}, wanted)
@@ -66,7 +63,7 @@ def _select_lasting(before: PreviewSettings, given: PreviewSettings) -> PreviewS
 
 def _list_deployed_variables(client: Client, stack: str) -> list[str]:
     """Return the variables that a stack's last deployment has had, but not from a file that git tracks."""
-    sources = history.find_last_success(history.read_history(client, stack, levels.PREVIEWS)).inputs.sources
+    sources = history.find_last_success(history.read_history(client, stack)).inputs.sources
     given = [name for name, source in sources.items() if source not in (inputs.PROJECT, inputs.NOWHERE)]
     names = [inputs.split_entry(name)[0] for name in given]
     return [name for name in names if name.isidentifier() and not name.startswith("COMPOSE_")]

@@ -10,12 +10,12 @@ from ..api.answers import Json
 from ..api.client import Client, join_path
 from ..api.errors import ClientError
 from ..api.failover import write_once
+from ..api.levels import require_release
 from ..api.polling import poll
 from ..api.schema import PreviewInfo, PreviewLoginInfo, PreviewRequest, PreviewSettings, PreviewSetupInfo, VolumeInfo
 from ..rules import levels
 from ..rules import preview_names as names
 from ..rules.values import SECOND, duration, size
-from .volumes import require_release
 
 PATH, SETUPS = "/swarm-agent/v1/previews", "/swarm-agent/v1/preview-setups"
 DEFAULTS: Json = {"seed": "", "limit": 5, "lifetime": "7d", "memory": "1G", "certificates": 20, "allow": []}
@@ -51,7 +51,7 @@ def make_request(target: PreviewTarget, services: Iterable[Json]) -> PreviewRequ
 
 def list_setups(client: Client) -> list[PreviewSetupInfo]:
     """Return each project's Settings and Previews."""
-    return list(client.find(PATH) or ())  # an older agent has none
+    return list(client.get(PATH))
 
 
 def find_setup(client: Client, project: str) -> PreviewSetupInfo | None:
@@ -61,7 +61,6 @@ def find_setup(client: Client, project: str) -> PreviewSetupInfo | None:
 
 def require_setup(client: Client, project: str) -> PreviewSetupInfo:
     """Return a project's Settings and Previews, or say why there are none."""
-    require_release(client, levels.PREVIEWS, "a preview")
     if (setup := find_setup(client, project)) is None:
         caller.require_stack(client, names.name_set(project))
         remedy = f"an administrator can run `swarm preview set {project} --domain DOMAIN` (swarm_preview in Ansible)"
@@ -108,7 +107,7 @@ def choose_target(setup: PreviewSetupInfo, branch: str) -> PreviewTarget:
         is_isolated=bool(settings.get("Isolated") or described.get("IsIsolated")),
         has_login=described.get("HasLogin", False),
         lacking=list_lacking(settings, described) if seed else [],
-        original_hosts=setup.get("OriginalHosts", {}),  # an older agent names none
+        original_hosts=setup["OriginalHosts"],
     )
 
 

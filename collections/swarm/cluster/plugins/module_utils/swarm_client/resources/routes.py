@@ -28,9 +28,9 @@ def read_route_claims(labels: dict[str, str]) -> set[tuple[str, str]]:
 
 
 def read_routes(client: Client) -> RouteList:
-    """Return the cluster's Routes and Routers. An agent of an earlier release has none."""
-    found: RouteList | None = client.find("/swarm-agent/v1/routes")
-    return found or {"Routes": [], "Routers": []}
+    """Return the cluster's Routes and Routers."""
+    found: RouteList = client.get("/swarm-agent/v1/routes")
+    return found
 
 
 def read_routers(client: Client, nodes: list[Node]) -> list[Json]:

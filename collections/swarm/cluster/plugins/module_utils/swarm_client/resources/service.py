@@ -10,8 +10,7 @@ from ..api.errors import ApiError, ClientError, Kind, Unreachable
 from ..api.parts import labels_of
 from ..api.polling import poll
 from ..api.reading import Access
-from ..rules import levels
-from ..rules.job_labels import CRON, ON_DEMAND, keep_waiting
+from ..rules.job_labels import keep_waiting
 from ..rules.programs import BUILDS
 from ..rules.values import SECOND, text_of, texts
 from . import blobs, jobs, rollout, volumes
@@ -167,9 +166,6 @@ class Services:
         params = self.resolved(name, params)
         whole = self.with_default_label({**params, "labels": params["labels"] or {}}, current, exact)
         whole["labels"] = keep_waiting(read(current, "Labels") or {}, whole["labels"])
-        if whole["labels"].get(CRON) == ON_DEMAND and (exact or params["labels"] is not None):
-            subject = f"keeping job {name} from running without a schedule"
-            volumes.require_release(self.client, levels.MANUAL_JOBS, subject, "remove the job")
         if exact:
             _require_whole(name, params, current)
             return service_plan(name, whole, current, whole=True)
@@ -245,9 +241,7 @@ class Services:
         else:
             if answer.get("StandIn"):
                 return answer
-            reason = (
-                "an access key needs the grant `image=REPOSITORY`, and the cluster needs release 0.9 and image sharing"
-            )
+            reason = "an access key needs the grant `image=REPOSITORY`, and the cluster needs image sharing"
         warning = f"cannot take {name} from a manager for `pull_policy: never`: {reason}"
         self.warnings += [] if warning in self.warnings else [warning]
         return None
@@ -295,16 +289,14 @@ class Services:
                 return
         write(spec, PLATFORMS, platforms)
 
-    def log_in(self, change, current, renews=False):
-        """Plan an update if the service should get credentials that it lacks. It replaces no running task. With
-        `renews`, a stored login is replaced even if the image needs none."""
+    def log_in(self, change, current):
+        """Plan an update if the service should get credentials that it lacks. It replaces no running task."""
         image = read(change.wanted, IMAGE) or ""
         header = self.logins.find_header(image)
         stored = (change.wanted.get("Labels") or {}).get(LOGIN_LABEL, "")
         if header and (label := self.logins.make_label(header, stored)) != stored:
-            stays = stays_on_registry(image, current)
-            if not (renews and stored and stays) and not self._should_store_login(image, current):
-                if not stays:  # `send` erases the login for the former registry
+            if not self._should_store_login(image, current):
+                if not stays_on_registry(image, current):  # `send` erases the login for the former registry
                     change.wanted.get("Labels", {}).pop(LOGIN_LABEL, None)
                 return
             if self._needs_proof(image, current) and (failure := self._try_login(image)):
@@ -373,7 +365,7 @@ class Services:
     def send(self, service, spec, shares_routes=False):
         """Create the service, or update the one that was read. Records the server's warnings.
 
-        An update that has not succeeded does not become the target of a rollback. Agents before 0.10 ignore that."""
+        An update that has not succeeded does not become the target of a rollback."""
         client = self._choose_sender(service, spec)
         query = {"shareRoutes": "1"} if shares_routes else {}
         if service is None:

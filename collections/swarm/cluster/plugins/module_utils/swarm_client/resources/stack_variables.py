@@ -11,10 +11,7 @@ from dataclasses import dataclass, field
 from ..api.answers import Json
 from ..api.client import Client
 from ..api.errors import ApiError, ClientError
-from ..api.levels import lacks_call
 from ..api.schema import Variable
-from ..rules import levels
-from ..rules.remedies import Action
 
 PATH = "/swarm-agent/v1/variables"
 _SHORTEST = 6  # characters; many variables share a value such as "false" by chance
@@ -32,7 +29,7 @@ Variables = Mapping[str, Stored]
 
 
 def _read_list(client: Client, path: str) -> list[Variable]:
-    return list(client.find(path) or ())  # agents before 0.7 keep none
+    return list(client.get(path))
 
 
 def list_variables(client: Client, stack: str = "") -> list[Variable]:
@@ -130,9 +127,7 @@ def apply_changes(client: Client, stack: str, changes: Changes, user: str, dry_r
     try:
         client.post(f"{PATH}/{stack}", {"Set": values, "Remove": changes.removed, "User": user, "DryRun": dry_run})
     except ApiError as error:
-        too_old = f"stored variables need release 0.7 on all hosts; run {Action.UPGRADE()}"
-        is_old = lacks_call(client, error, levels.VARIABLES, on_any_host=True)
-        raise ClientError(too_old if is_old else error.reason) from None
+        raise ClientError(error.reason) from None
 
 
 def encode_option(value: Json) -> str:

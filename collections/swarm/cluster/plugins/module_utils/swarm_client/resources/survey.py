@@ -11,10 +11,7 @@ from urllib.parse import quote_plus
 
 from ..api.answers import parse_answer
 from ..api.client import Client
-from ..api.errors import ApiError
-from ..api.levels import lacks_call
 from ..api.reading import Access
-from ..rules import levels
 from ..rules.words import join_names
 
 QUERY_BYTES = 128 * 1024  # half of the largest head that an agent accepts
@@ -106,9 +103,7 @@ class HostSurvey:
 def survey_hosts(
     client: Client, stack: str, volumes: Iterable[str] = (), ports: Iterable[str] = (), networks: Iterable[str] = ()
 ) -> tuple[HostSurvey, ...]:
-    """Return the Compose project of the stack's name, and whatever has these volumes, ports (as 80/tcp) or networks.
-
-    A manager before 0.9 gives no hosts."""
+    """Return the Compose project of the stack's name, and whatever has these volumes, ports (as 80/tcp) or networks."""
     lists = {"volumes": sorted(volumes), "ports": sorted(ports), "networks": sorted(networks)}
     parts = 1 + len(quote_plus(str(lists))) // QUERY_BYTES
     hosts: dict[str, HostSurvey] = {}
@@ -129,12 +124,7 @@ def _merge_answers(first: HostSurvey, second: HostSurvey) -> HostSurvey:
 
 
 def _ask_hosts(client: Client, stack: str, query: dict[str, str]) -> tuple[HostSurvey, ...]:
-    try:
-        found = client.get(f"/swarm-agent/v1/surveys/{stack}", **query)
-    except ApiError as error:
-        if error.status != 403 and not lacks_call(client, error, levels.SURVEYS):  # a key is forbidden unknown calls
-            raise
-        return ()
+    found = client.get(f"/swarm-agent/v1/surveys/{stack}", **query)
     return tuple(parse_answer(HostSurvey, host) for host in found)
 
 

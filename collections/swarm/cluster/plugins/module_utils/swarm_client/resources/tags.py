@@ -4,15 +4,9 @@ from __future__ import annotations
 
 from ..api.client import Client
 from ..api.schema import TagReport
-from ..rules import levels
-from . import volumes
 
 PATH = "/swarm-agent/v1/images/tags"
 OUTDATED, UNKNOWN = "outdated", "unknown"
-
-
-def require_level(client: Client, subject: str) -> None:
-    volumes.require_release(client, levels.TAG_CHECKS, subject, "use `swarm deploy --pull` alone")
 
 
 def read_tags(client: Client, stack: str | None = None) -> TagReport:
@@ -27,10 +21,7 @@ def check_tags(client: Client, stack: str | None = None) -> TagReport:
 
 
 def set_daily(client: Client, is_on: bool, *, dry_run: bool = False) -> bool:
-    """Turn the daily check on or off, and return whether that is a change. An older cluster has none."""
-    if not is_on and volumes.read_feature_level(client) < levels.TAG_CHECKS:
-        return False
-    require_level(client, "the check of tags")
+    """Turn the daily check on or off, and return whether that is a change."""
     is_change = read_tags(client, "-")["IsDaily"] != is_on
     if is_change and not dry_run:
         client.post(f"{PATH}/daily", {}, on=is_on)

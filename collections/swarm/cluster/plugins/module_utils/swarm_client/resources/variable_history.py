@@ -11,9 +11,7 @@ from dataclasses import dataclass, field, replace
 from ..api.answers import Json, parse_answer
 from ..api.client import Client, join_path
 from ..api.errors import ClientError
-from ..rules import levels
 from .stack_variables import PATH, Changes, Stored, Variables, plan_changes
-from .volumes import require_release
 
 _PURGED_AT_ONCE = 50  # variables; their records fit into one entry of the cluster's log
 
@@ -47,7 +45,6 @@ class Record:
 
 def read_history(client: Client, stack: str, with_values: bool = False) -> list[Record]:
     """Return a stack's records, oldest first."""
-    require_release(client, levels.VARIABLE_HISTORY, "the history of variables")
     path = join_path(PATH, stack) + ("/history/values" if with_values else "/history")
     return [parse_answer(Record, entry) for entry in client.get(path)]
 

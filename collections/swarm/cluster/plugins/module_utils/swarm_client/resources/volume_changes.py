@@ -20,7 +20,6 @@ from .volumes import make_volume_path
 POLL = 0.3  # seconds
 PROBLEM_FOR = 120.0  # seconds; a new owner reports a problem until the old container has stopped
 QUIET_FOR = 5.0  # seconds before the wait for a task shows its reason
-REJECTED_FOR = 15.0  # seconds in which a host of an earlier release may try again
 STARTING, BLOCKED, FAILED = "starting", "blocked", "failed"
 
 
@@ -149,8 +148,7 @@ def require_tasks(
     for waited in poll(timeout, POLL):
         outlooks: dict[str, str] = {}
         for name in names:
-            found: Backups = _read_route(client, name, "backups")
-            outlooks |= _read_outlooks(found) if "Waits" in found else _guess_outlooks(found, waited)
+            outlooks |= _read_outlooks(_read_route(client, name, "backups"))
         if failed := _select_reasons(outlooks, FAILED):
             raise ClientError(f"{done}, but {'; '.join(failed)}")
         if not (starting := _select_reasons(outlooks, STARTING)):
@@ -183,13 +181,6 @@ def await_tasks(client: Client, names: Collection[str], timeout: float) -> tuple
 def _read_outlooks(backups: Backups) -> dict[str, str]:
     """Map each reason why a task does not run to its outlook."""
     return {wait["Reason"]: wait["Outlook"] for wait in backups.get("Waits", ())}
-
-
-def _guess_outlooks(backups: Backups, waited: float) -> dict[str, str]:
-    """Estimate the outlooks for a manager before 0.7, which reports only whether the tasks have their containers."""
-    if not (unstarted := backups.get("Unstarted")):
-        return {}
-    return {unstarted["Reason"]: FAILED if unstarted["Rejected"] and waited > REJECTED_FOR else STARTING}
 
 
 def _select_reasons(outlooks: Mapping[str, str], *wanted: str) -> list[str]:

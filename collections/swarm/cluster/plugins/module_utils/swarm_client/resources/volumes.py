@@ -6,10 +6,8 @@ from collections.abc import Iterable, Mapping
 
 from ..api.answers import Json
 from ..api.client import Client
-from ..api.errors import ApiError, ClientError, Kind
-from ..api.schema import BackupHealth, Backups, LevelReport, VolumeInfo
-from ..rules import levels
-from ..rules.remedies import Action
+from ..api.errors import ClientError
+from ..api.schema import BackupHealth, Backups, VolumeInfo
 
 LABEL = "swarm.volumes"
 """On a service, it makes volumes managed. On the cluster, it sets the default. On a node, it permits the removal."""
@@ -28,17 +26,6 @@ def make_volume_path(name: str, action: str = "") -> str:
     return f"{PATH}/{name}/{action}".removesuffix("/")
 
 
-def read_feature_level(client: Client) -> int:
-    """Return the cluster's feature level; 0 if its agents know of none."""
-    try:
-        found: LevelReport = client.get("/swarm-agent/v1/level")
-    except ApiError as error:
-        if error.kind != Kind.UNKNOWN_ROUTE:  # a wrong 0 would turn off the history and all checks
-            raise
-        return 0
-    return found["Cluster"]
-
-
 def keeps_default_label(present: Mapping[str, str], cluster: Mapping[str, str], mounts: Iterable[Json]) -> bool:
     """Return whether the cluster's default would keep a service's label MANAGED, which is then no difference.
 
@@ -53,16 +40,9 @@ def _is_local_volume(mount: Json) -> bool:
     return mount.get("type") == "volume" and bool(mount.get("source")) and is_plain
 
 
-def require_release(client: Client, level: int, subject: str, alternative: str = "") -> None:
-    """Raise ClientError if the cluster's feature level is too low for `subject`."""
-    if read_feature_level(client) < level:
-        remedy = f"upgrade them with {Action.UPGRADE()}" + (f"; or {alternative}" if alternative else "")
-        raise ClientError(f"{subject} needs release {levels.RELEASES[level]} on all hosts", remedy=remedy)
-
-
 def list_managed_volumes(client: Client) -> list[VolumeInfo]:
     """Return all managed volumes, as the API returns them."""
-    return list(client.find(PATH) or ())  # an agent of an earlier release has no volumes
+    return list(client.get(PATH))
 
 
 def read_backups(client: Client, name: str, **query: object) -> Backups:

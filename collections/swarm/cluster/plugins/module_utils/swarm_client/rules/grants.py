@@ -1,11 +1,7 @@
-"""How a refusal names the grant that an access key lacks.
-
-Agents send a refusal's kind and grant as fields. Releases 0.7 and 0.8 have only the sentences, which must not change.
-"""
+"""How a refusal names the grant that an access key lacks."""
 
 from __future__ import annotations
 
-import re
 import shlex
 from collections.abc import Mapping
 from typing import Any
@@ -18,7 +14,6 @@ LOST_GRANT = Kind("lost-grant", Severity.WARNING, "the service", "The access key
 NO_KEY, NO_GRANT = "No access key may do this", "No grant allows this"
 RENAME_VOLUME = "Rename the volume, so that its name begins with another word"
 LOST_FOR_GOOD = "This key cannot bring that back, not even with a rollback, unless an administrator allows it"
-_ADVICE = re.compile(r"An administrator can allow [a-z' ]+ with --allow ('.*'|[\w@%+=:,./-]+?)(, which [a-z ]+)?$")
 
 
 def advise_grant(entry: str) -> str:
@@ -26,20 +21,6 @@ def advise_grant(entry: str) -> str:
     return f"An administrator can allow it for this key with --allow {shlex.quote(entry)}"
 
 
-def read_advised_grant(refusal: str) -> str:
-    """Return the KIND=VALUE that an older agent's refusal names, or ""."""
-    found = _ADVICE.search(refusal)
-    try:
-        return shlex.split(found[1])[0] if found else ""
-    except ValueError:  # a user's text with an open quote
-        return ""
-
-
 def read_rejection(rejection: Mapping[str, Any]) -> tuple[Kind, str]:
     """Return the kind of an entry in a validation's answer, and the grant that would lift it."""
-    if "Kind" in rejection:
-        return {it.name: it for it in (ACCESS, LOST_GRANT)}.get(rejection["Kind"], REJECTED), rejection.get("Grant", "")
-    text = rejection["Message"]
-    if (grant := read_advised_grant(text)) or text.endswith((NO_KEY, NO_GRANT, RENAME_VOLUME)):
-        return ACCESS, grant
-    return LOST_GRANT if text.endswith(LOST_FOR_GOOD) else REJECTED, ""
+    return {it.name: it for it in (ACCESS, LOST_GRANT)}.get(rejection["Kind"], REJECTED), rejection.get("Grant", "")

@@ -1,7 +1,7 @@
 """Why a task or an update waits, and why a host has left its cluster.
 
-Agents send these reasons as fields. Before release 0.10, and for stored objects below its feature level, there are only
-sentences. Only this file matches them, so they must not change. api/errors.py does the same for refusals.
+Agents send these reasons as fields. A task or an update that was stored before release 0.10 has only a sentence, and
+only this file matches those.
 """
 
 from __future__ import annotations
@@ -21,11 +21,6 @@ _WAITS_BY_WORDS = {
     "pending": (FOR_NODE, "no suitable node"),
     "ready": (FOR_DEPENDENCY, "waiting for "),
     "starting": (FOR_SETUP, "setting up its data"),
-}
-_FAULTS_BY_WORDS = {
-    CLONE: "this host is a clone of node ",
-    EXPIRED: "Swarm certificates have expired.",
-    REMOVED: "this host was removed from its cluster",
 }
 
 
@@ -53,13 +48,7 @@ def read_obstacle(status: Mapping[str, Any]) -> str:
 
 def read_fault(report: Mapping[str, Any]) -> str:
     """Return CLONE, EXPIRED, REMOVED or "" for the Swarm section of /info, or for a host's quorum report."""
-    told = (kind for kind, words in _FAULTS_BY_WORDS.items() if (report.get("Error") or "").startswith(words))
-    return str(report.get("ErrorKind") or next(told, ""))
-
-
-def lacks_image(host: Mapping[str, Any]) -> bool:
-    """Return whether a host's `Error` about an image says that it has none. Each other error leaves that open."""
-    return bool(host.get("Absent")) or host.get("Error") == "the host does not have it"
+    return str(report.get("ErrorKind") or "")
 
 
 def counts_requests(evidence: str) -> bool:

@@ -17,6 +17,7 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 
+from ..api import levels
 from ..api.client import UnixConnection
 from ..api.errors import ApiError, ClientError, Kind, NoAnswer
 from .connection import TIMEOUT, Connection, FailoverConnection, make_tcp_connection
@@ -31,7 +32,6 @@ ELECTION = 3  # seconds that the managers may need to replace a leader
 HOW = "Create a cluster with `swarm init`, or name a manager with --host ssh://USER@HOST, DOCKER_HOST or a context."
 HOW_WITH_KEY = f"If {KEY} is an access key, name each manager as ssh://{USER}@HOST in SWARM_HOST."
 PATIENCE, HASTE = 30, 5  # seconds for the last manager to answer, and for each one before it
-PULSE = "/swarm-agent/v1/level"  # the agent answers it without its engine or the leader
 SILENCE = 12.0  # seconds until a failover; a deployment's lock expires 25 to 30 s after its manager is lost
 LONGEST_SILENCE = 60.0  # seconds, after several failovers
 OUTAGE = 20.0  # seconds after a failover in which this machine's own network may come back
@@ -128,7 +128,7 @@ class Manager:
         try:
             seconds = self.client.call("GET", QUORUM).get("Leaderless", 0)
         except ApiError:
-            return  # an older agent
+            return  # an access key may not ask
         if seconds >= ELECTION:
             raise ApiError(f"GET {QUORUM}", 500, "The swarm does not have a leader.")
 
@@ -290,7 +290,7 @@ class Manager:
 def _is_silent(pulse: Connection) -> bool:
     """Return whether the agent gives no answer. A refusal is an answer."""
     try:
-        pulse.call("GET", PULSE)
+        pulse.call("GET", levels.PATH)  # the agent answers it without its engine or the leader
     except ClientError as error:
         return isinstance(error, NoAnswer)
     return False
@@ -307,6 +307,7 @@ def connect_manager(
         identity = prepare_ssh_options(folder, stack) if target.endpoints[0].url.startswith("ssh://") else []
         manager = stack.enter_context(contextlib.closing(Manager(target, folder, identity, on_failover)))
         manager.reach(any_host=any_host)
+        levels.read_feature_level(manager.client)  # it refuses a cluster that is too old
         threading.Thread(target=manager.keep_login, daemon=True).start()
         try:
             yield manager

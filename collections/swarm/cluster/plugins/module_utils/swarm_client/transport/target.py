@@ -13,6 +13,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from urllib.parse import urlsplit
 
+from ..api import levels
 from ..api.client import SOCKET, Client
 from ..api.errors import ClientError
 from . import clusters
@@ -98,7 +99,7 @@ def _is_local_engine(endpoint: Endpoint) -> bool:
     if path in ENGINE_SOCKETS:
         return True
     try:
-        Client(path, 5).call("GET", "/swarm-agent/v1/level")
+        Client(path, 5).call("GET", levels.PATH)
     except ClientError:
         return True
     return False

@@ -16,7 +16,6 @@ from ...api.objects import inspect_node
 from ...api.parts import container_of, image_of, spec_of
 from ...api.schema import ServiceSpec
 from ...resources.image_copies import list_image_hosts
-from ...resources.patch import read
 from ...resources.service import Services
 from ...resources.service_values import mode_of
 from ...rules.findings import Finding, Kind, Severity
@@ -136,10 +135,8 @@ def _read_image(services: Services, state: State, reference: str) -> ImageFacts 
     config = next((it.get("Config") for it in state.built.values() if it["Id"] == digest), None)
     with contextlib.suppress(ApiError):  # an access key may not see every image
         hosts = [] if config else state.image_hosts.get(reference) or list_image_hosts(client, reference)
-        for host in (it for it in hosts if it.get("ID")):
-            if "Postgres" in host:
-                return ImageFacts(host["Postgres"], host["Volumes"])
-            config = config or read(client.find(f"/images/{host['ID']}/json"), "Config")  # an agent before 0.8
+        if host := next((it for it in hosts if it.get("ID")), None):
+            return ImageFacts(host["Postgres"], host["Volumes"])
     if config:
         return ImageFacts(config.get("Env") or (), list(config.get("Volumes") or ()))
     return postgres.guess_image(reference)
@@ -148,7 +145,7 @@ def _read_image(services: Services, state: State, reference: str) -> ImageFacts 
 def _read_volume(services: Services, state: State, volume: str) -> dict[str, str] | None:
     """Return what a volume's host reports about the PostgreSQL data folders in it.
 
-    Returns None for a host's folder, a driver's volume, a host that is down, and an agent before 0.8."""
+    Returns None for a host's folder, a driver's volume and a host that is down."""
     client = services.client
     if not volume or "{{" in volume:
         return None
@@ -159,7 +156,6 @@ def _read_volume(services: Services, state: State, volume: str) -> dict[str, str
             if len(holders) != 1:
                 return None if hosts else {}
             node = inspect_node(client, holders[0])["ID"]
-        folders = client.get(f"/swarm-agent/v1/nodes/{node}/folders/{volume}", postgres=True).get("Postgres")
+        return dict(client.get(f"/swarm-agent/v1/nodes/{node}/folders/{volume}", postgres=True)["Postgres"])
     except ApiError:
         return None
-    return None if folders is None else dict(folders)

@@ -14,7 +14,6 @@ from ...api.schema import Node, ServiceSpec
 from ...resources.publications import Publication, list_publications
 from ...resources.stack_successors import is_system_path
 from ...resources.survey import Container, HostSurvey
-from ...rules import levels
 from ...rules.findings import Finding, Kind, Severity
 from ...rules.writers import advise_stopping
 from ..changes import CreateNetwork, Plan
@@ -60,7 +59,7 @@ def check_hosts(state: State, plan: Plan) -> Iterator[Finding]:
         node = nodes.get(host.node_id, {})
         if host.error and (new_ports or new_volumes):
             fact = f"cannot check whether something on {host.hostname} uses the new ports or volumes: {host.error}"
-            is_silent = state.level >= levels.SURVEYS and node.get("Status", {}).get("State") == "ready"
+            is_silent = node.get("Status", {}).get("State") == "ready"
             if is_silent and plan.volumes and not (state.departed or present or moves_project):
                 yield Finding(UNSEEN, host.hostname, fact, "It may run this project with Compose, so try again.")
             else:

@@ -63,7 +63,7 @@ def _collect_local_ids(copies: list[HostImage], manager: str) -> set[str]:
 
 
 def _find_newer(candidates: list[HostImage], copies: list[HostImage]) -> HostImage | None:
-    """Return a candidate that was built after the image of `copies`. An older agent reports no times."""
+    """Return a candidate that was built after the image of `copies`. A host that lacks an image reports no time."""
     built = next((datetime.fromisoformat(copy["Created"]) for copy in copies if copy.get("Created")), None)
     dated = (it for it in candidates if it.get("Created"))
     return next((it for it in dated if built and datetime.fromisoformat(it["Created"]) > built), None)

@@ -15,7 +15,6 @@ from ...api.schema import KeptService
 from ...resources import inputs, repositories
 from ...resources.inputs import CHECKOUT, ENVIRONMENT, NOWHERE, OPTION, PROJECT, STORED
 from ...resources.origins import Entry, Origin, Revision
-from ...rules import levels
 from ...rules.findings import Finding, Kind, Severity
 from ...rules.words import join_names
 from ..changes import Plan
@@ -92,7 +91,7 @@ def _check_borrowed_values(desired: Desired, origin: Origin) -> Iterator[Finding
 
 def record_inputs(desired: Desired, state: State, origin: Origin, plan: Plan) -> tuple[inputs.Inputs, bool]:
     """Return the inputs for the history, and whether it needs them even if nothing changes."""
-    if desired.stack_file or not origin.inputs or state.level < levels.INPUTS:
+    if desired.stack_file or not origin.inputs:
         return inputs.Inputs(), False
     ours, theirs = origin.inputs, find_entry(state).inputs
     ours = replace(ours, sources=ours.sources | dict.fromkeys(map(inputs.name_consent, plan.lasting), PROJECT))

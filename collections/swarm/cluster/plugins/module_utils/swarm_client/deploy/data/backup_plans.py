@@ -9,11 +9,11 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 
 from ...api.parts import image_of, labels_of, replicas_of, spec_of
-from ...api.schema import DeploymentBackup, KeptService, Mount, ServiceSpec, VolumeInfo
+from ...api.schema import DeploymentBackup, Mount, ServiceSpec, VolumeInfo
 from ...resources.backup_jobs import ID
 from ...resources.blobs import BACKUP_PASSWORD
 from ...resources.origins import Entry
-from ...rules import keep_rules, levels
+from ...rules import keep_rules
 from ...rules.findings import Finding, Kind, Severity
 from ...rules.words import format_stamp, split_list
 from ..changes import INVALID, BackUp, DeclareService, Plan
@@ -27,7 +27,6 @@ BACKUPS = Kind("backups", Severity.WARNING, "the service", "Backups may fail, be
 BEFORE, REPOSITORY = "swarm.backup.before", "swarm.backup.repository"
 COMMAND, _TARGETS = "swarm.backup.command", "swarm.backup.volumes"
 _KEEP = "swarm.backup.keep"
-_SCALE = "swarm docker service scale"
 
 
 def plan_backups(
@@ -108,7 +107,7 @@ def _find_backup_methods(state: State) -> dict[str, str]:
     """Return "files" or "dump" for each volume with backups. The cluster remembers the labels of a removed service."""
     methods = {volume["Name"]: method for volume in state.volumes if (method := volume.get("BackupMethod"))}
     for spec in (it["Spec"] for it in state.departed.values() if REPOSITORY in labels_of(it["Spec"])):
-        names = state.managed_names.intersection(list_covered(spec)) if state.level >= levels.DEFAULT_BACKUPS else ()
+        names = state.managed_names.intersection(list_covered(spec))
         methods = dict.fromkeys(names, "dump" if COMMAND in labels_of(spec) else "files") | methods
     return methods
 
@@ -128,7 +127,7 @@ def add_backups(backups: list[BackUp], plan: Plan) -> None:
         plan.changes.insert(plan.changes.index(first), backup)
 
 
-def check_backup_labels(before: ServiceSpec | None, spec: ServiceSpec, level: int) -> Iterator[Finding]:
+def check_backup_labels(before: ServiceSpec | None, spec: ServiceSpec) -> Iterator[Finding]:
     """Yield a warning if the service's new spec has another backup password, or keeps fewer backups."""
     old_labels, new_labels = labels_of(before or {}), labels_of(spec)
     old_password, new_password = old_labels.get(BACKUP_PASSWORD), new_labels.get(BACKUP_PASSWORD)
@@ -144,9 +143,9 @@ def check_backup_labels(before: ServiceSpec | None, spec: ServiceSpec, level: in
         return
     if REPOSITORY not in old_labels or not keep_rules.is_lowered(old, new):
         return
-    when = f"after {keep_rules.GRACE_DAYS} days" if level >= levels.BACKUP_GRACE else "at the next backup"
     change = f"{spec['Name']} lowers {_KEEP} from {keep_rules.describe_keep(old)} to {keep_rules.describe_keep(new)}"
-    remedy = f"The backups that it no longer keeps are deleted {when}, unless you raise it again."
+    days = keep_rules.GRACE_DAYS
+    remedy = f"The backups that it no longer keeps are deleted after {days} days, unless you raise it again."
     yield Finding(BACKUPS, spec["Name"], change, remedy)
 
 
@@ -229,11 +228,9 @@ def advise_rollback_with_data(state: State, number: int) -> list[str]:
     return [f"`swarm rollback -p {state.stack} {number} --with-data` {result}."]
 
 
-def advise_data_restore(
-    history: list[Entry], number: int, volumes: Sequence[VolumeInfo], services: Mapping[str, KeptService], level: int
-) -> list[str]:
+def advise_data_restore(history: list[Entry], number: int, volumes: Sequence[VolumeInfo]) -> list[str]:
     """Explain how to get the data that deployment `number` has left: each volume's first backup after it. `volumes` are
-    the managed ones, and `services` those after the rollback, by name."""
+    the managed ones."""
     together: dict[str, list[tuple[Entry, DeploymentBackup]]] = {}
     for name, (entry, backup) in find_first_backups(history, number).items():
         if has_restored_data([entry], [it for it in volumes if it["Name"] == name]):  # again, it would lose writes
@@ -246,7 +243,7 @@ def advise_data_restore(
             lines.append(
                 f"Deployment {entry.number} made {describe_backup(backup)} before {backup['Before']}, at {moment}."
             )
-        lines += _list_restore_steps([backup for _entry, backup in members], volumes, services, level)
+        lines.append(_advise_restore(members[0][1], has_partners=len(members) > 1))
     return lines
 
 
@@ -256,23 +253,10 @@ def has_restored_data(history: list[Entry], volumes: Sequence[VolumeInfo]) -> bo
     return any(0 < (last.get(it["Name"]) or 0) < it.get("DataGeneration", 0) for it in volumes)
 
 
-def _list_restore_steps(
-    backups: list[DeploymentBackup], volumes: Sequence[VolumeInfo], services: Mapping[str, KeptService], level: int
-) -> list[str]:
-    """Explain how to restore one job's backups. Without --together, several volumes need their services stopped."""
+def _advise_restore(backup: DeploymentBackup, *, has_partners: bool) -> str:
+    """Explain how to restore a backup, with the others of its job."""
     aim = "To return to that data and give up all later changes"
-    arguments = [f"{it['Volume']} {it['Snapshot']['ID'][:ID]}" for it in backups]
-    if backups[0]["Snapshot"]["Dump"]:
-        return [f"{aim}, load the output of `swarm volume dump {arguments[0]}` into the database."]
-    if len(backups) == 1:
-        return [f"{aim}, run `swarm volume restore {arguments[0]}`."]
-    if level >= levels.JOINT_RESTORES:
-        return [f"{aim}, run `swarm volume restore {arguments[0]} --together`."]
-    names = {it["Volume"] for it in backups}
-    users = sorted({user for it in volumes if it["Name"] in names for user in it["Services"]})
-    replicas = {user: replicas_of(services.get(user, {}).get("Spec")) for user in users}
-    stops = [f"{_SCALE} {user}=0" for user, count in replicas.items() if count]
-    starts = [f"{_SCALE} {user}={count}" for user, count in replicas.items() if count]
-    steps = [*stops, *(f"swarm volume restore {it}" for it in arguments), *starts]
-    why = "These volumes belong together, so no task may run until all are restored."
-    return [f"{why} {aim}, run these:", *(f"  {step}" for step in steps)]
+    arguments = f"{backup['Volume']} {backup['Snapshot']['ID'][:ID]}"
+    if backup["Snapshot"]["Dump"]:
+        return f"{aim}, load the output of `swarm volume dump {arguments}` into the database."
+    return f"{aim}, run `swarm volume restore {arguments}{' --together' if has_partners else ''}`."

@@ -15,7 +15,6 @@ from ...api.objects import list_services, list_tasks
 from ...api.parts import labels_of
 from ...api.schema import FolderState, Service, VolumeInfo
 from ...resources.volumes import list_managed_volumes
-from ...rules import levels
 from ...rules.folders import SCRATCH, is_in_scratch
 from ..desired import Desired, ProjectFolder
 from ..image.images import query_each
@@ -38,13 +37,13 @@ def _make_node_path(node: str, call: str) -> str:
 
 
 def find_folder_base(client: Client, stack: str, path: str) -> Json:
-    """Return the manager's description of the image that a stack has for a folder. An older manager gives none.
+    """Return the manager's description of the image that a stack has for a folder.
 
     It only shortens an upload, so the reason for having none does not matter."""
     try:
         return dict(client.get("/swarm-agent/v1/images/folder-base", stack=stack, folder=path))
     except ApiError as error:
-        if error.status not in (403, 404):  # an access key gets 403 for an unknown call
+        if error.status != 404:  # the engine may be removing the image
             raise
         return {}
 
@@ -60,7 +59,7 @@ def _query_volume(
     client: Client, volume: str, state: State, listing: Json | None = None, **query: object
 ) -> FolderState | None:
     """Return the host's answer about a volume, or None if no host has it. With a listing, it includes conflicts."""
-    if not (node := find_host(volume, state)) or state.level < levels.MERGED_FOLDERS:
+    if not (node := find_host(volume, state)):
         return None
     record = next((it for it in state.volumes if it["Name"] == volume), VolumeInfo())
     host = record.get("Hostname", "its host")
@@ -102,7 +101,7 @@ def read_folder_kinds(client: Client, state: State, read_only: list[str]) -> dic
 
     A folder that is now read-only is omitted, and so leaves its volume, if no task has ever written to it."""
     kinds = find_deployed_kinds(state, read_only)
-    # The command of release 0.6 takes every folder with a volume for data, and deploys it so.
+    # A stack that release 0.6 has deployed calls every folder with a volume data.
     data = {name_folder_volume(state.stack, path): path for path, kind in kinds.items() if kind == DATA}
     found = read_volume_files(client, state, data)
     kinds |= {data[volume]: MERGED for volume, files in found.items() if files.version not in ("", NO_FILES)}
@@ -124,7 +123,7 @@ def read_written_files(client: Client, state: State, scratch: Mapping[str, str])
         label = scratch.get(task_id) or scratch.get(service["Spec"]["Name"], labels_of(service).get(SCRATCH, ""))
         try:
             return list(client.get(_make_node_path(task["NodeID"], f"copies/{task_id}"), scratch=label))
-        except ClientError:  # its host is down or older, so its last report must do
+        except ClientError:  # its host is down, so its last report must do
             return [path for path in task["Status"].get("Written", []) if not is_in_scratch({SCRATCH: label}, path)]
 
     return {task_id: files for task_id, files in query_each(read_task_files, tasks).items() if files}
@@ -164,7 +163,7 @@ def check_merged_files(client: Client, stack: str, services: Iterable[Service]) 
         return []
     managed = list_managed_volumes(client)
     tasks = list_tasks(client, filters=make_stack_filter(stack))
-    state = State(stack, levels.MERGED_FOLDERS, volumes=managed, tasks=tasks)
+    state = State(stack, volumes=managed, tasks=tasks)
     state = replace(state, volume_files=read_volume_files(client, state, wanted))
     return list(merges.describe_missing_files(wanted, state))
 

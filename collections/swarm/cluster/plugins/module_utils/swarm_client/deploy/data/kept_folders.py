@@ -17,7 +17,6 @@ from ...api.answers import Json
 from ...api.parts import container_of, volume_options_of
 from ...api.schema import ServiceSpec, VolumeInfo
 from ...resources.stack import NAMESPACE
-from ...rules import levels
 from ...rules.findings import Finding
 from ...rules.folders import SCRATCH, clean_path, list_scratch
 from ..changes import UNMOUNTED
@@ -95,14 +94,12 @@ class Folders:
         slot = "node" if self.is_per_node else _SLOT
         return [name_kept_volume(self.service, path, slot) for path in self.paths]
 
-    def find_obstacle(self, level: int) -> str:
+    def find_obstacle(self) -> str:
         """Return why the folders get no volumes, or ""."""
         if self.is_per_node and self.is_deployed and not self.kept:  # the new mounts would drop its present data
             return "it is global; mount a named volume there"
         if any("{{" in path for path in self.paths):
             return "the path is a template; mount a named volume there"
-        if level < levels.KEPT_FOLDERS:
-            return "some hosts run an older release; upgrade them first"
         return ""
 
     def format_warning(self, obstacle: str) -> str:

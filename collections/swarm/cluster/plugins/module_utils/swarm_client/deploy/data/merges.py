@@ -16,7 +16,6 @@ from urllib.parse import quote, unquote_to_bytes, urlencode
 
 from ...api.answers import Json
 from ...api.schema import FolderState, ServiceSpec
-from ...rules import levels
 from ...rules.findings import Finding, Kind, Severity
 from ...rules.folders import clean_path
 from ..changes import NO_DATA, Plan
@@ -49,8 +48,7 @@ def choose_donors(desired: Desired, state: State, written: Mapping[str, list[str
     found: dict[str, Donor] = {}
     existing = {volume["Name"] for volume in state.volumes if volume["NodeID"]}
     for folder in (it for it in desired.folders if it["volume"] and it["volume"] not in existing):
-        candidates = list(_list_candidates(folder, desired, state)) if state.level >= levels.MERGED_FOLDERS else []
-        if candidates:
+        if candidates := list(_list_candidates(folder, desired, state)):
             taken = {it.service: it.task for it in found.values()}  # an update begins with one task
             usable = [it for it in candidates if taken.get(it.service, it.task) == it.task]
             found[folder["volume"]] = min(usable, key=lambda it: it.task not in written)
@@ -124,8 +122,7 @@ def complete_mount(short: str, mount: Json, state: State, options: Options) -> J
     files = state.volume_files.get(mount["source"], VolumeFiles())
     if files.donor and (files.donor.service, clean_path(files.donor.target)) == (short, clean_path(mount["target"])):
         labels[FOLDER] = clean_path(mount["target"])
-    digest = labels.pop(FILES, "")
-    if digest and state.level >= levels.MERGED_FOLDERS:
+    if digest := labels.pop(FILES, ""):
         labels[FILES] = NO_FILES if digest == NO_FILES else _make_image_reference(digest, state)
     if files.is_due:
         labels[ORDER] = format_order(files, _select_choices(labels[PATH], options) if files.conflicts else [])

@@ -16,9 +16,8 @@ from collections.abc import Collection, Iterator, Mapping
 from ...api.answers import Json
 from ...api.parts import container_of, file_name_of, volume_options_of
 from ...api.schema import KeptService, Mount, Service
-from ...rules import levels
 from ...rules.findings import Finding
-from ..changes import INVALID, LOW_LEVEL, UNMOUNTED, Plan
+from ..changes import INVALID, UNMOUNTED, Plan
 from ..desired import Desired, ProjectFolder
 from ..state import FILES, NO_FILES, State, list_mounts
 from .kept_folders import describe_unused_volume
@@ -123,16 +122,7 @@ def review_folders(desired: Desired, state: State, plan: Plan) -> None:
     deployed, volumes = find_deployed_kinds(state), state.managed_names
     for folder in desired.folders:
         path, place, was = format_folder(folder["path"]), folder["place"], deployed.get(folder["path"], folder["kind"])
-        if state.level < levels.KEPT_FOLDERS:
-            fact = f"{place}: {path} needs feature level {levels.KEPT_FOLDERS}; upgrade all hosts first"
-            plan.findings.append(Finding(LOW_LEVEL, path, fact))
-        elif state.manager and state.level < levels.MERGED_FOLDERS and folder["listing"]:
-            fact = (
-                f"{place}: {path} has files and is writable, which needs feature level {levels.MERGED_FOLDERS}. "
-                f"Upgrade all hosts, add :ro, or name it in the label swarm.volumes.{DATA} or swarm.volumes.{CONTENT}."
-            )
-            plan.findings.append(Finding(LOW_LEVEL, path, fact))
-        elif is_newly_shared(folder, desired, deployed):
+        if is_newly_shared(folder, desired, deployed):
             pass  # gaps.py asks
         elif (was == CONTENT) != (folder["kind"] == CONTENT) and folder["writers"] and not folder["labelled"]:
             fact = f"{place}: another deployment has just given {path} another kind; deploy again"

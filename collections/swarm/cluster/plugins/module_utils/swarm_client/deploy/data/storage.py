@@ -147,22 +147,22 @@ class Decision:
         return Decision(labels, pinned, findings, constraints)
 
 
-def decide_storage(users: list[User], owners: dict[str, str] | None) -> Decision:
+def decide_storage(users: list[User], owners: dict[str, str]) -> Decision:
     """Decide which services get managed volumes or a fixed host.
 
-    `owners` has the hostname, or "", of each managed volume. It is None if the cluster cannot manage volumes."""
+    `owners` has the hostname, or "", of each managed volume."""
     decision = Decision()
     for group in _group_users(users):
-        known = [owners[name] for user in group for name in sorted(user.names) if owners and name in owners]
+        known = [owners[name] for user in group for name in sorted(user.names) if name in owners]
         is_asked = any(user.label in (MANAGED, SHARED) for user in group)
-        is_managed = owners is not None and (is_asked or bool(known) or _takes_default(group, decision.warnings))
+        is_managed = is_asked or bool(known) or _takes_default(group, decision.warnings)
         owner = next(filter(None, known), "")
         if is_managed:
             unlabelled = [user for user in group if user.may_be_managed and not user.label and not user.is_settled_job]
             decision.labels.update({user.name: MANAGED if user.is_only_writer else SHARED for user in unlabelled})
             decision.constraints.update(_share_constraints(group, has_owner=bool(owner)))
         decision.pinned.update({user.name: owner for user in group if user.is_settled_job})
-        is_held = not is_asked and _is_held_by_external(group, owners or {}, owner)
+        is_held = not is_asked and _is_held_by_external(group, owners, owner)
         if not is_managed or is_held or any(user.tied for user in group):
             decision.pinned.update({user.name: owner for user in group if user.stays})
     return decision
@@ -193,12 +193,12 @@ def _is_held_by_external(group: list[User], owners: dict[str, str], owner: str) 
 
 
 def add_kept_folders(
-    users: list[User], folders: dict[str, Folders], owners: dict[str, str] | None, level: int
+    users: list[User], folders: dict[str, Folders], owners: dict[str, str]
 ) -> tuple[list[User], dict[str, Folders], list[Finding]]:
     """Choose the services whose folders get volumes. Returns all users with those volumes, the folders of the chosen
     ones, and a warning for each other one. Only a managed volume can take over the data of a running task."""
     candidates = [user for user in users if folders[user.name].paths]
-    obstacles = {user.name: folders[user.name].find_obstacle(level) for user in candidates}
+    obstacles = {user.name: folders[user.name].find_obstacle() for user in candidates}
     replicated = [user for user in candidates if not folders[user.name].is_per_node]
 
     def extend_users() -> list[User]:

@@ -19,10 +19,8 @@ from urllib.parse import quote
 
 from ...api.client import Client
 from ...api.errors import ApiError, ClientError, parse_refusal
-from ...api.levels import lacks_call
 from ...api.objects import inspect_node
 from ...resources import image_copies
-from ...rules import levels
 
 POLL = 0.2  # seconds
 CHUNK = 1 << 16  # bytes
@@ -41,11 +39,7 @@ def _connect_agent(manager: str, node: str) -> socket.socket:
             except http.client.HTTPException as error:
                 raise OSError(f"invalid response: {error!r}") from None
             if response.status != 101:
-                refusal = parse_refusal("", response.status, response.read())
-                with contextlib.suppress(ClientError):  # the refusal matters
-                    if lacks_call(Client(manager), refusal, levels.BUILDER):
-                        raise OSError("the manager's agent is older than 0.7; upgrade the cluster")
-                raise OSError(refusal.reason)
+                raise OSError(parse_refusal("", response.status, response.read()).reason)
         stack.pop_all()
         return sock
 
@@ -99,9 +93,7 @@ def copy_to_manager(client: Client, host: str, reference: str, timeout: float) -
 
 
 def name_relayed_cli(manager: str, host: str) -> list[str]:
-    """Return the command that stands for `docker` on a manager, and reaches `host` through the socket `manager`.
-
-    With an agent before 0.9, it prints nothing."""
+    """Return the command that stands for `docker` on a manager, and reaches `host` through the socket `manager`."""
     return ["sh", "-c", f'exec {_AGENTS_PYTHON} -Im swarm_client.deploy.image.build_host "$@"', "sh", manager, host]
 
 

@@ -8,10 +8,8 @@ import re
 from ...api.answers import Json
 from ...api.client import Client
 from ...api.errors import ApiError, ClientError
-from ...api.levels import lacks_call
 from ...api.parts import hostname_of, labels_of
 from ...api.schema import Node
-from ...rules import levels
 from ...rules.remedies import Action
 from .images import Builder, BuildFailed
 
@@ -52,8 +50,6 @@ def _apply_limit(client: Client, path: str, size: str) -> Json:
     try:
         return dict(client.post(path, {"Memory": size}))
     except ApiError as error:
-        if lacks_call(client, error, levels.BUILD_LIMITS, on_any_host=True):
-            return {"Problem": "its agent or the manager's is older than 0.7"}
         if not error.is_absence:
             raise
         return {"Problem": error.reason}

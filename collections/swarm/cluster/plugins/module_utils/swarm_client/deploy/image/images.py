@@ -291,7 +291,7 @@ class BuiltImages:
         host = self._client if "Pulled" in more else self._engine
 
         def send_note() -> None:
-            with contextlib.suppress(ClientError):  # as from an older agent; a later note covers these builds too
+            with contextlib.suppress(ClientError):  # a later note covers these builds too
                 host.post("/swarm-agent/v1/images/builds", {"Stack": self._stack, "Images": images, **more})
 
         self._noting = threading.Thread(target=send_note, daemon=True)

@@ -8,7 +8,6 @@ from ...api.client import Client
 from ...api.parts import image_of, replicas_of
 from ...resources import image_copies
 from ...resources.service import Services
-from ...rules import levels
 from ...rules.findings import Finding
 from ...rules.remedies import Action
 from .. import progress
@@ -27,7 +26,7 @@ def find_imageless(client: Client, desired: Desired, state: State) -> frozenset[
         if given.get("replicas") != 0
         if (service := state.find_service(short)) and service["ID"] not in running and not desired.steps[short]["build"]
     }
-    if not idle or state.level < levels.IMAGE_COPIES:
+    if not idle:
         return frozenset()
     lost = image_copies.find_lost(client, state.stack, idle.values())
     return frozenset(short for short, image in idle.items() if image in lost)

@@ -12,7 +12,6 @@ from ...api.polling import Tell, ignore
 from ...api.schema import ImageSafety
 from ...api.waits import PATIENCE
 from ...resources import image_copies
-from ...rules import levels
 from ..state import State
 
 
@@ -21,9 +20,6 @@ def await_spares(
 ) -> list[str]:
     """Wait for the spare copies, and return warnings about impossible ones. `built`: the ids of this run's builds.
     Raises ClientError if a copy is still under way after `timeout` seconds."""
-    if state.level < levels.IMAGE_COPIES:
-        warning = "built images may be on one host only; upgrade all hosts, so that two hosts keep each image"
-        return [warning] if built else []
 
     @cache
     def has_one_host() -> bool:

@@ -9,9 +9,7 @@ from typing import IO
 
 from ...api.client import PIECE, Client
 from ...api.errors import ApiError, ClientError, NoAnswer
-from ...api.levels import lacks_call
 from ...api.polling import retry_request
-from ...rules import levels
 
 LOAD_SECONDS = 1800  # for the manager's engine, after the last byte
 REMOVAL_SECONDS = 15  # an engine's list of images can fail with 404 while it removes one
@@ -21,14 +19,7 @@ def count_present_layers(client: Client, stack: str, diff_ids: Sequence[str]) ->
     """Return how many of an image's layers the cluster has, counted from the lowest. Raises ClientError."""
 
     def ask() -> int:
-        try:
-            return int(client.post("/swarm-agent/v1/images/layers", {"Stack": stack, "Layers": diff_ids})["Present"])
-        except ApiError as error:
-            if lacks_call(client, error, levels.LAYER_UPLOADS):
-                raise ClientError(
-                    "image uploads need agent release 0.7 or later on the manager; upgrade the cluster"
-                ) from None
-            raise
+        return int(client.post("/swarm-agent/v1/images/layers", {"Stack": stack, "Layers": diff_ids})["Present"])
 
     return retry_request(ask, lambda error: error.is_absence, REMOVAL_SECONDS, 1)
 

@@ -1,7 +1,7 @@
 """Reads the files that a Compose container has in its small mounts, with their owners and modes.
 
-The engine is asked first, because every agent passes that call on. It refuses all paths of a container that has a mount
-on a symbolic link, such as /etc/localtime, or of a file inside a read-only mount. The agent then reads the source.
+The engine is asked first. It refuses all paths of a container that has a mount on a symbolic link, such as
+/etc/localtime, or of a file inside a read-only mount. The agent then reads the source.
 """
 
 from __future__ import annotations
@@ -16,8 +16,6 @@ from urllib.parse import urlencode
 from ...api.answers import Json
 from ...api.client import Client, join_path
 from ...api.errors import ApiError
-from ...api.levels import lacks_call
-from ...rules import levels
 from ...rules.file_owners import narrow_by_folders
 from ...rules.folders import is_inside
 from .project import SECRETS, Container, Files, Permissions, name_source
@@ -88,14 +86,12 @@ def _read_from_engine(client: Client, container: Container, target: str) -> tupl
 
 def _read_mount(client: Client, stack: str, container: Container, mount: Json) -> tuple[Files, Permissions]:
     target = mount["Destination"]
-    try:
+    with contextlib.suppress(ApiError, _Unreadable):
         return _read_from_engine(client, container, target)
-    except (ApiError, _Unreadable) as error:
-        reason = error.reason if isinstance(error, ApiError) else str(error)
     try:
         packed = _download(client.stream("POST", f"/swarm-agent/v1/originals/{stack}/read", source=name_source(mount)))
     except ApiError as error:
-        raise _Unreadable(reason if lacks_call(client, error, levels.ORIGINAL_READS) else error.reason) from None
+        raise _Unreadable(error.reason) from None
     return _unpack_archive(packed, target)
 
 

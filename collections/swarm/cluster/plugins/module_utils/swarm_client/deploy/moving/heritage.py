@@ -4,16 +4,13 @@ from __future__ import annotations
 
 import posixpath
 import stat
-from collections.abc import Iterator
 
 from ...api.answers import Json
 from ...api.parts import container_of
 from ...resources.patch import read
 from ...resources.service_values import mode_of
-from ...rules import levels
-from ...rules.findings import Finding
-from ..changes import LOW_LEVEL, Plan
-from ..state import FileOwner, State
+from ..changes import Plan
+from ..state import FileOwner
 from .mounts import find_slot, find_successors
 from .project import Container, Project
 
@@ -48,11 +45,3 @@ def _list_written(container: Container, project: Project, plan: Plan) -> list[st
         return []
     writable = (it for it in mounts if it.get("Type") in ("volume", "bind") and not it.get("ReadOnly"))
     return [posixpath.normpath(it["Source"]) for it in writable if it["Source"] and "{{" not in it["Source"]]
-
-
-def warn_of_new_names(state: State, project: Project, plan: Plan) -> Iterator[Finding]:
-    """Yield a warning for each service that an older agent would give another host name."""
-    for entry in list_host_names(project, plan) if state.level < levels.DATA_NOTES else ():
-        fact = f"service {entry['Service']} may get a new host name, and RabbitMQ, for example, would then start empty"
-        remedy = f"Upgrade all hosts first, or write `hostname: {entry['Hostname']}`."
-        yield Finding(LOW_LEVEL, f"{entry['Service']}.hostname", fact, remedy).to_warning()

@@ -13,10 +13,8 @@ from typing import Any
 from ...api.answers import Json
 from ...api.client import Client
 from ...api.errors import ApiError, parse_refusal
-from ...api.levels import lacks_call
 from ...api.polling import PATIENCE, poll, poll_until
 from ...resources.patch import read
-from ...rules import levels
 from ..image.images import query_each
 from .files import add_files
 from .project import PROJECT, Container, Files, Project, group_by_start
@@ -85,7 +83,7 @@ class ComposeHost:
             host_volumes=frozenset(it["Name"] for it in self._client.get("/volumes")["Volumes"] or ()),
             image_ids={name: image["Id"] for name, image in found.items() if image},
             cluster_networks=frozenset(joined - local),
-            defaults=self.ask_original("defaults", project.name),
+            defaults=self.call_original("defaults", project.name, ""),
             engine=self._client.get("/info"),
         )
 
@@ -98,22 +96,9 @@ class ComposeHost:
         """Make one of the calls in the agent's api/originals.py."""
         return self._patient.post(f"/swarm-agent/v1/originals/{volume}/{action}", listing, source=source)
 
-    def ask_original(self, action: str, name: str, source: str = "") -> Json:
-        """Like `call_original`, but return an empty answer if the agent is too old for the call."""
-        try:
-            return dict(self.call_original(action, name, source))
-        except ApiError as error:
-            if not lacks_call(self._client, error, levels.ORIGINAL_READS):
-                raise
-            return {}
-
     def note_host_names(self, names: list[Json]) -> None:
-        """Let the tasks keep their containers' host names. The plan warns of an agent that is too old for that."""
-        try:
-            self._client.post("/swarm-agent/v1/host-names", names)
-        except ApiError as error:
-            if not lacks_call(self._client, error, levels.DATA_NOTES):
-                raise
+        """Let the tasks keep their containers' host names."""
+        self._client.post("/swarm-agent/v1/host-names", names)
 
     def stop_containers(self, project: Project) -> None:
         """Stop the containers for good, dependents first. The engine knows their signals and grace periods."""

@@ -120,7 +120,6 @@ def _plan_whole(move: Move, state: State) -> tuple[State, Plan, Move]:
     plan.findings += checks.check_move(desired, state, plan, project, data, move.record)
     plan.findings += checks.compare_compose_files(project, move.options.origin.files)
     plan.findings += checks.check_room(project, _measure_copies(move))
-    plan.findings += heritage.warn_of_new_names(state, project, plan)
     plan.notes += checks.describe_data(data)
     return state, plan, move
 
@@ -140,8 +139,7 @@ def _measure_copies(move: Move) -> list[Json]:
     """Return the host's answer for each copy. If a move has stopped Compose, only trying gets the site back."""
     if move.record.containers and not any(it.runs for it in move.project.containers):
         return []
-    answers = [move.host.ask_original("measure", volume, source) for volume, source in move.data.copies.items()]
-    return [it for it in answers if it]
+    return [move.host.call_original("measure", volume, source) for volume, source in move.data.copies.items()]
 
 
 def _preview_merges(move: Move) -> dict[str, VolumeFiles]:

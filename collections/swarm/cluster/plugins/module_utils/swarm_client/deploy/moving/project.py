@@ -97,7 +97,7 @@ class Project:
     host_volumes: frozenset[str] = frozenset()
     image_ids: dict[str, str] = field(default_factory=dict)  # what the stack's image names stand for on this host
     cluster_networks: frozenset[str] = frozenset()  # those that its containers have joined
-    defaults: Json = field(default_factory=dict)  # what the engine puts into a HostConfig; empty with an older agent
+    defaults: Json = field(default_factory=dict)  # what the engine puts into a HostConfig
     engine: Json = field(default_factory=dict, repr=False)  # its answer to /info
 
     def list_containers(self, service: str) -> list[Container]:

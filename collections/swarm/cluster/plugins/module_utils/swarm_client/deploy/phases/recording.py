@@ -9,7 +9,6 @@ from dataclasses import replace
 from ...api.errors import ClientError
 from ...resources import history, repositories
 from ...resources.origins import Origin
-from ...rules import levels
 from ..checks import ancestry, machine
 from ..deployment import Deployment
 from ..image.images import collect_image_ids
@@ -25,8 +24,7 @@ def describe_origin(deployment: Deployment, release: Release) -> tuple[Origin, b
     source = repositories.choose_next_source(origin, state.history)
     is_news = source != repositories.read_last_source(state.history) or ancestry.is_new_commit(origin, state)
     inputs, has_new_inputs = machine.record_inputs(deployment.desired, state, origin, release.plan)
-    has_new_inputs = has_new_inputs or repositories.is_new_checkout(origin, state.history)
-    is_news = has_new_inputs or (is_news and state.level >= levels.REPOSITORIES)
+    is_news = is_news or has_new_inputs or repositories.is_new_checkout(origin, state.history)
     return replace(origin, source=source, inputs=inputs), is_news
 
 
@@ -35,8 +33,8 @@ def record_release(
     deployment: Deployment, release: Release, lock: Lock, origin: Origin, is_news: bool
 ) -> Iterator[history.Recorder]:
     """Record how the block ends. After a failure, its builds lose their names."""
-    stack, level, entries = release.state.stack, release.state.level, release.state.history
-    recorder = history.Recorder(deployment.client, stack, level, origin, deployment.outcome.warnings, entries)
+    stack, entries = release.state.stack, release.state.history
+    recorder = history.Recorder(deployment.client, stack, origin, deployment.outcome.warnings, entries)
     recorder.allowed, recorder.is_whole = deployment.consent.waived, history.is_whole(entries)
     with recorder.record_result(history.name_success(deployment.options.wait)), _clean_up(deployment, lock):
         recorder.resume(entries)

@@ -11,7 +11,6 @@ from collections.abc import Iterator
 from ...api.parts import labels_of, ports_of
 from ...api.schema import ServiceSpec
 from ...resources.publications import list_port_addresses
-from ...rules import levels
 from ...rules.ipv6_ports import LABEL, MAX_PORTS, PROTOCOLS, YES, format_port
 from ...rules.words import join_names
 from ..changes import Plan
@@ -21,7 +20,7 @@ from ..state import State
 
 def choose_ipv6_label(short: str, spec: ServiceSpec, desired: Desired, state: State) -> dict[str, str]:
     """Return the label that a service gets besides those of its file. `spec` is its planned spec without that."""
-    if state.level < levels.IPV6_PORTS or LABEL in labels_of(spec):
+    if LABEL in labels_of(spec):
         return {}
     former = state.find_last_spec(short) or {}
     had_ports, had_ipv6 = _list_open_ports(former), _list_ipv6_ports(former)
@@ -62,11 +61,9 @@ def describe_ipv4_services(desired: Desired, state: State, plan: Plan) -> Iterat
         ports = _list_ipv6_ports(change.spec)
         if len(ports) > MAX_PORTS:
             yield f"At most {MAX_PORTS} ports of {short} answer over IPv6. Publish large ranges with mode: host."
-        may_label = state.level >= levels.IPV6_PORTS or not change.current
-        is_undecided = may_label and LABEL not in desired.services[short]["labels"]
+        is_undecided = LABEL not in desired.services[short]["labels"]
         if is_undecided and _list_compose_ports(short, change.spec, desired) - ports:
             lacking.append(short)
     if lacking and state.manager:
-        step = "add" if state.level >= levels.IPV6_PORTS else "upgrade all hosts, and add"
         fact = f"Ports of {join_names(lacking)} answer only over IPv4"
-        yield f'{fact}. For IPv6 too, {step} the label {LABEL}: "true".'
+        yield f'{fact}. For IPv6 too, add the label {LABEL}: "true".'

@@ -34,7 +34,7 @@ from ..traffic import guards, loopback, public_ports, route_moves
 from . import hosts, ipv6, last_steps
 from .objects import plan_objects, plan_removals
 from .private_files import apply_file_owners
-from .services import LINKS_LABEL, loses_schedule, plan_service
+from .services import loses_schedule, plan_service
 from .stack_files import plan_stack_file
 
 
@@ -43,12 +43,11 @@ def make_plan(desired: Desired, state: State, options: Options) -> Plan:
     plan = (plan_stack_file if desired.stack_file else _plan_project)(loopback.limit_ports(desired), state, options)
     plan.findings += backup_plans.reject_stack_file_backups(desired) if desired.stack_file else []
     plan.findings += guards.check_dropped_guards(state, plan, is_preview=bool(desired.preview))
-    plan.findings += guards.warn_of_older_agents(state, plan)
     plan.findings += loopback.review_limited_ports(desired, state, plan)
     plan.findings += loopback.check_unrouted_ports(desired, plan)
     plan.findings += [] if desired.stack_file else twins.check_database_replicas(desired, plan)
     for short, change in plan.services.items():
-        plan.findings += backup_plans.check_backup_labels(state.find_spec(short), change.spec, state.level)
+        plan.findings += backup_plans.check_backup_labels(state.find_spec(short), change.spec)
     for short in (it for it in desired.services if loses_schedule(it, desired, state)):
         fact = f"job {short} has lost its schedule, and runs only on demand; a new stack would run it at once"
         to_keep = f'To keep the job on demand, write the label {CRON}: "{ON_DEMAND}".'
@@ -102,8 +101,6 @@ def _plan_project(desired: Desired, state: State, options: Options) -> Plan:
         plan_removals(desired, state, names, options, plan)
     plan.notes += public_ports.describe_opened_ports(state, plan)
     plan.notes += ipv6.describe_ipv4_services(desired, state, plan)
-    if state.level < levels.COMPOSE_TASKS and any(step["links"] for step in desired.steps.values()):
-        plan.warn(LOW_LEVEL, LINKS_LABEL, "all services see the aliases under links until all hosts are upgraded")
     return plan
 
 
@@ -113,8 +110,8 @@ def check_label_levels(desired: Desired, state: State, plan: Plan) -> Iterator[F
         present = labels_of(state.find_spec(short) or {})
         for name, value in labels_of(change.spec).items():
             label = TABLE.find(name, Place.SERVICE)
-            if label and present.get(name) != value and label.find_level(value) > max(state.level, levels.ANY):
-                text = f"the label {name} needs feature level {label.find_level(value)}; upgrade all hosts first"
+            if label and present.get(name) != value and label.level > max(state.level, levels.OLDEST):
+                text = f"the label {name} needs feature level {label.level}; upgrade all hosts first"
                 yield Finding(LOW_LEVEL, name, desired.prefix_place(short, "Labels", text))
 
 
@@ -149,15 +146,12 @@ def _plan_storage(desired: Desired, state: State, untouched: set[str], plan: Pla
     """Return each service's options with its kept folders, the label for its volumes, and its fixed host."""
     whole = desired.whole or desired  # services that share a volume get one decision, whichever of them are deployed
     users = storage.read_users(whole, state)
-    owners = {it["Name"]: it["Hostname"] for it in state.volumes} if state.level >= levels.VOLUMES else None
-    if owners is None and any(user.volumes for user in users):
-        fact = "volumes are not managed until all hosts are upgraded, so their services stay on one host"
-        plan.warn(LOW_LEVEL, volumes.LABEL, fact)
+    owners = {it["Name"]: it["Hostname"] for it in state.volumes}
     folders = {}
     for short, given in whole.services.items():
         image = state.images.get(short, Image(""))
         folders[short] = Folders.from_service(whole.to_full_name(short), given, state.find_spec(short), image.folders)
-    users, keeping, warnings = storage.add_kept_folders(users, folders, owners, state.level)
+    users, keeping, warnings = storage.add_kept_folders(users, folders, owners)
     keeping = {short: it for short, it in keeping.items() if short in desired.services}
     plan.kept_folders = [entry for it in keeping.values() for entry in it.describe()]
     staying = untouched.union(map(desired.to_full_name, (*desired.inactive, *plan.unread)))
@@ -169,7 +163,7 @@ def _plan_storage(desired: Desired, state: State, untouched: set[str], plan: Pla
     all_managed = [user for user in users if whole_decision.manages_volumes(user)]
     managed = [user for user in all_managed if user.name in desired.services]
     specs = {short: spec for short in desired.services if (spec := state.find_spec(short))}
-    plan.adoptions = storage.plan_adoptions(managed, specs, owners or {})
+    plan.adoptions = storage.plan_adoptions(managed, specs, owners)
     plan.volumes = {name for user in managed for name in user.names}
 
     found = {
@@ -178,7 +172,7 @@ def _plan_storage(desired: Desired, state: State, untouched: set[str], plan: Pla
     }
     for short, label in decision.labels.items():
         found[short]["labels"] = {**found[short]["labels"], volumes.LABEL: label}
-    companions = storage.list_companions(all_managed, owners or {}) if state.level >= levels.COMPANION_VOLUMES else {}
+    companions = storage.list_companions(all_managed, owners)
     for short, params in found.items():
         present = labels_of(specs.get(short, {}))  # it stays, or the next deployment would change the service
         if beside := companions.get(short) or present.get(storage.BESIDE):

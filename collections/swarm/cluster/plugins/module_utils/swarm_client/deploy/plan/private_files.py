@@ -13,12 +13,11 @@ from urllib.parse import quote, unquote
 from ...api.answers import Json
 from ...api.parts import container_of, labels_of
 from ...api.schema import ServiceSpec
-from ...rules import levels
 from ...rules.file_owners import OWNERS, PRIVATE
 from ...rules.findings import Finding, Kind, Severity
 from ...rules.folders import clean_path
 from ...rules.words import join_names
-from ..changes import LOW_LEVEL, Plan
+from ..changes import Plan
 from ..checks.ancestry import COMPLETE
 from ..state import FileOwner, State
 
@@ -58,10 +57,7 @@ def apply_file_owners(short: str, given: Json, state: State, plan: Plan) -> Json
         found["labels"] = {**given["labels"], OWNERS: _format_owners(kept)}
     were_open = join_names([it for it in closed if it in deployed and _is_open(deployed[it])])
     remedy = f"To let every user in the service read all its files, label it `{PRIVATE}: false`."
-    if state.manager and state.level < levels.PRIVATE_FILES and (names := join_names([*kept, *closed])):
-        fact = f"keeping {names} of {short} private needs feature level {levels.PRIVATE_FILES}; upgrade all hosts first"
-        plan.findings.append(Finding(LOW_LEVEL, short, fact, remedy))
-    elif choice is None and were_open and _may_have_other_readers(given, state):
+    if choice is None and were_open and _may_have_other_readers(given, state):
         fact = f"every user in {short} can read {were_open}, unlike on this machine. Only one account would keep access"
         plan.findings.append(Finding(NARROWED, short, fact, remedy))
     return found

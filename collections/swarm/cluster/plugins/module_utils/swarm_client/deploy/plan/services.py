@@ -60,8 +60,7 @@ def plan_service(
         and not _plan_spec(name, params, current, state.images[short]).changed
     ):
         return None
-    if state.level >= levels.COMPOSE_TASKS:
-        params["labels"].setdefault(COMPOSE_LABEL, "true")
+    params["labels"].setdefault(COMPOSE_LABEL, "true")
     if params["mode"].endswith("-job"):
         return _declare_service(short, params, repeat, state, is_old_job)
     is_named = not desired.named or short in desired.named  # that label must not make a dependency change
@@ -84,7 +83,7 @@ def _choose_hints(short: str, planned: ServiceSpec, whole: Desired, state: State
     """Return the labels that tell the agents what only the project's files show."""
     hints = set()
     conditions = {step["after"].get(short) for step in whole.steps.values()}
-    if "healthy" in conditions and state.level >= levels.DATA_NOTES:
+    if "healthy" in conditions:
         hints.add(AWAITED)
     if state.level >= levels.SAFE_DEFAULTS and is_declared_reversible(whole, short, planned):
         hints.add(REVERSIBLE)
@@ -166,18 +165,15 @@ def _resolve_ids(params: Json, state: State) -> Json:
 def _add_links(short: str, params: Json, desired: Desired, state: State) -> None:
     """Add the label and the network aliases for `links` to a service's options.
 
-    Older agents know only aliases that all services see. A service keeps such an alias while no other needs it, because
-    its removal would restart the service."""
+    An earlier release has deployed links as aliases that all services see. A service keeps such an alias while no other
+    needs it, because its removal would restart the service."""
     links = [link for step in (desired.whole or desired).steps.values() for link in step["links"].items()]
     aliases = [alias for alias, target in links if target == short]
-    if state.level >= levels.COMPOSE_TASKS:
-        joined = template_of(state.find_spec(short)).get("Networks") or []
-        kept = {alias for it in joined for alias in it.get("Aliases") or []} - {a for a, it in links if it != short}
-        aliases = [alias for alias in aliases if alias in kept]
-        if own := [
-            f"{alias}={desired.to_full_name(it)}" for alias, it in sorted(desired.steps[short]["links"].items())
-        ]:
-            params["labels"][LINKS_LABEL] = ",".join(filter(None, [params["labels"].get(LINKS_LABEL), *own]))
+    joined = template_of(state.find_spec(short)).get("Networks") or []
+    kept = {alias for it in joined for alias in it.get("Aliases") or []} - {a for a, it in links if it != short}
+    aliases = [alias for alias in aliases if alias in kept]
+    if own := [f"{alias}={desired.to_full_name(it)}" for alias, it in sorted(desired.steps[short]["links"].items())]:
+        params["labels"][LINKS_LABEL] = ",".join(filter(None, [params["labels"].get(LINKS_LABEL), *own]))
     for network in (it for it in params["networks"] if it["aliases"]):
         network["aliases"] = [
             *network["aliases"],
@@ -218,9 +214,7 @@ def find_repeat_reason(service: Service, backends: list[str], state: State) -> R
     ended = progress.list_ended_slots(service, state.list_tasks(service))
     if set(ended) - {"complete"}:
         return Repeat.FAILED
-    # Older agents would roll an update back if its task exits, so there only a clear case counts.
-    may_have_stopped = ended and state.level >= levels.COMPOSE_TASKS and not progress.may_run_once(service)
-    if may_have_stopped or (ended and progress.is_server(service)):
+    if ended and (progress.is_server(service) or not progress.may_run_once(service)):
         return Repeat.STOPPED
     if has_old_address(state, service, backends):
         return Repeat.NEW_ADDRESS

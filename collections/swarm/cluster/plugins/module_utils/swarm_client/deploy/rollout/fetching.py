@@ -106,8 +106,7 @@ def pull_to_manager(services: Services, image: str, tell: Tell) -> None:
 
 
 def announce_images(services: Services, plan: Plan) -> None:
-    """Let the hosts fetch new images before their tasks' turn. It only saves time, so it may fail, as it does with an
-    older agent."""
+    """Let the hosts fetch new images before their tasks' turn. It only saves time, so it may fail."""
     with contextlib.suppress(ClientError):
         for change in plan.services.values():
             is_new = collect_images([{"Spec": change.spec}], "Spec") - collect_images([change.current or {}], "Spec")

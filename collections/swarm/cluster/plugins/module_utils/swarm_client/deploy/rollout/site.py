@@ -15,7 +15,6 @@ from ...api.polling import poll_until, retry_request
 from ...api.schema import SiteQuestion, SiteResult
 from ...resources import history
 from ...resources.routes import HOST_LABEL
-from ...rules import levels
 from ..changes import Plan
 from ..progress import FAILED, READY, WORKING, Status
 from ..state import State
@@ -72,7 +71,7 @@ def begin_site_check(client: Client, state: State, entry_id: str, plan: Plan | N
     has_site = any(HOST_LABEL in labels_of(service) for service in state.services.values())
     if plan and plan.removed_services:  # a first route passes its own check before they go
         has_site = has_site or any(HOST_LABEL in labels_of(change.spec) for change in plan.services.values())
-    if not has_site or not entry_id or state.level < levels.SITE_CHECKS:
+    if not has_site or not entry_id:
         return None
     check = SiteCheck(client, entry_id)
     check.record_baseline()

@@ -14,10 +14,9 @@ from ...api.parts import labels_of, spec_of
 from ...api.schema import Service, ServiceSpec
 from ...resources.routes import HOST_LABEL
 from ...resources.stack_successors import is_in_the_way
-from ...rules import levels
 from ...rules.findings import Finding, Kind, Severity
-from ...rules.route_labels import GUARDS, NONE, ROUTED_PORT, group_by_route, split_label
-from ..changes import LOW_LEVEL, DeclareService, Plan
+from ...rules.route_labels import GUARDS, NONE, ROUTED_PORT, group_by_route
+from ..changes import DeclareService, Plan
 from ..state import State
 
 OPEN = Kind(
@@ -72,28 +71,6 @@ def list_guarded_ports(labels: Mapping[str, str]) -> set[int]:
         if route.hosts and any(labels[route.names[kind]] != NONE for kind in GUARDS if kind in route.names):
             ports.add(int(text) if text.isdecimal() else ANY_PORT)
     return ports
-
-
-def warn_of_older_agents(state: State, plan: Plan) -> list[Finding]:
-    """Return the warnings about the stack's guards while some hosts run an older release."""
-    if not state.manager or state.level >= levels.STRIPPED_GUARDS:
-        return []
-    specs = {name: service["Spec"] for name, service in state.services.items()}
-    specs |= {change.name: change.spec for change in plan.services.values()}
-    leaving = plan.removed_services
-    guarded = [name for name, spec in specs.items() if name not in leaving and any(build_guard_table(spec).values())]
-    stripping = [name for name in guarded if _strips_path(specs[name]) and len(build_guard_table(specs[name])) > 1]
-    facts = {
-        "the plan cannot check whether clients can bypass the guards of {}": guarded,
-        "a stripped route of {} may lead to a guarded path without its guard": stripping,
-    }
-    texts = [f"until all hosts are upgraded, {text.format(', '.join(names))}" for text, names in facts.items() if names]
-    return [Finding(LOW_LEVEL, HOST_LABEL, text).to_warning() for text in texts]
-
-
-def _strips_path(spec: ServiceSpec) -> bool:
-    switches = [text for name, text in labels_of(spec).items() if split_label(name)[1] == "swarm.http.strip_path"]
-    return not {"on", "true"}.isdisjoint(switches)
 
 
 def warn_of_missing_guards(plan: Plan, services: list[Service]) -> list[str]:

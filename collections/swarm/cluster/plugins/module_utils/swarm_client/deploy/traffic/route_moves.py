@@ -15,7 +15,6 @@ from ...api.parts import labels_of, spec_of
 from ...api.schema import ServiceSpec
 from ...resources.routes import read_route_claims
 from ...resources.stack_successors import frees_claim, is_in_the_way
-from ...rules import levels
 from ...rules.findings import Finding, Kind, Severity
 from ..changes import DeclareService, Plan, Remove
 from ..graphs import Needs, add_waits, sort_needs
@@ -44,8 +43,7 @@ def review_route_moves(wanted: Needs | None, state: State, plan: Plan) -> None:
         taker = plan.services[short]
         moving = _list_moving_addresses(giver, taker) if giver.name != taker.name else []
         taken = (_read_claims(giver.before) - _read_claims(giver.after)) & _read_claims(taker.spec)
-        should_lead = moving or (taken and state.level >= levels.ROUTE_TAKEOVER)
-        if should_lead and wanted is not None and _let_taker_go_first(giver, taker, wanted, state, plan):
+        if (moving or taken) and wanted is not None and _let_taker_go_first(giver, taker, wanted, state, plan):
             continue
         for host, path in moving:
             for name in _list_unguarded_services(host, path, giver, state, plan):
@@ -84,8 +82,7 @@ def _let_taker_go_first(giver: _Giver, taker: DeclareService, wanted: Needs, sta
     """Reorder the plan so that the taker starts first. Return whether that is possible."""
     short = state.to_short_name(giver.name)
     is_shared = not _read_claims(giver.before).isdisjoint(_read_claims(taker.spec))
-    cannot_share = is_shared and state.level < levels.SHARED_ROUTES
-    if short in wanted[taker.short] or _frees_more(giver, taker.spec) or cannot_share:
+    if short in wanted[taker.short] or _frees_more(giver, taker.spec):
         return False
     if giver.after:
         freed = {name: it for name, it in plan.needs[taker.short].items() if name != short}
@@ -95,8 +92,7 @@ def _let_taker_go_first(giver: _Giver, taker: DeclareService, wanted: Needs, sta
     for position, change in enumerate(plan.changes):
         if isinstance(change, Remove) and change.kind == "service" and change.name == giver.name:
             others = tuple(other for other in change.successors if other != taker.short)
-            is_old = state.level < levels.ROUTE_TAKEOVER
-            if any(is_old or _frees_more(giver, plan.services[other].spec) for other in others):
+            if any(_frees_more(giver, plan.services[other].spec) for other in others):
                 return False  # it must end before another successor starts
             plan.changes[position] = replace(change, successors=others)
     plan.changes = [replace(taker, shares_routes=True) if is_shared and it is taker else it for it in plan.changes]

@@ -1,15 +1,16 @@
-"""Lists the public names of a release. Programs use these names, so every later release must keep them.
+"""Records the public names of a release: those that its manual shows.
 
-    python -m tests.releases.names COMMIT     writes COMMIT.txt and samples/COMMIT.gz (stored_samples.py) here
-    python -m tests.releases.names            prints the names of this checkout
+    python -m tests.releases.names COMMIT
 
-Each line is a kind and a name, such as `option swarm.cluster.swarm_node labels`. The readers work on the files of any
-release. tests/unit/test_public_names.py compares the lists with this checkout.
+This replaces public_names.txt, extends stored_fields.txt, and writes samples/COMMIT.gz (stored_samples.py). Each line
+of public_names.txt is a kind and a name, such as `option swarm_node labels`. tests/unit/test_public_names.py looks for
+these names in this checkout, with the same readers.
 """
 
 from __future__ import annotations
 
 import ast
+import fnmatch
 import gzip
 import json
 import os
@@ -22,22 +23,18 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-import yaml
-
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[1]
+PUBLIC_NAMES = HERE / "public_names.txt"
+STORED_FIELDS = HERE / "stored_fields.txt"
 
-OPTIONAL = re.compile(r"(?<![\w.\]'])([a-z]\w*) (?:\| default\(|is defined|if q\()")
-"""A variable that a template reads only if it is set."""
-ASSIGNED = re.compile(r"register: (\w+)|set_fact:\n +(\w+):|vars:\n +(\w+): >-")
-NOT_OURS = re.compile(r"ansible_\w+|item|first|last|list|length|omit")
 LABEL = re.compile(r"(swarm|com\.docker\.[a-z]+)(\.[a-z_-]+)+")
 METRIC = re.compile(r"(swarm|process)_[a-z_]+")
 DEPENDENCIES = ".dependencies"  # in a release's tree: the packages that its agent needs
 COMPOSED_METRICS = """
-from swarm_agent.node import introspection, metrics
-print(*metrics.gossip(dict.fromkeys(metrics._GOSSIP_HELP, 0)), *introspection.LoopLag().families(), sep="")
-print(*(f"# TYPE swarm_manager_{kind}s_total" for kind in getattr(metrics, "COUNTED", ())))
+from swarm_agent.node import metrics
+print(*metrics.gossip(dict.fromkeys(metrics._GOSSIP_HELP, 0)), *metrics.LoopLag().families(), sep="")
+print(*(f"# TYPE swarm_manager_{kind}s_total" for kind in metrics.COUNTED))
 """
 METHODS = ("GET", "HEAD", "POST", "PUT", "DELETE")
 
@@ -57,22 +54,17 @@ def text_of(node: ast.AST) -> str:
 
 
 def variables(tree: Path) -> Iterator[str]:
-    """The defaults of roles, and what playbooks and roles read if it is set."""
-    for path in files(tree, "roles/*/defaults/main.yml"):
-        yield from (f"variable {name}" for name in yaml.safe_load(path.read_text()))
-    text = "".join(path.read_text() for path in files(tree, "playbooks/*.yml", "playbooks/tasks/*", "roles/*/*/*.yml"))
-    assigned = {name for pair in ASSIGNED.findall(text) for name in pair}
-    read = {*OPTIONAL.findall(text), *re.findall(r"(?<!# - )old_name: (\w+)", text)}
-    yield from (f"variable {name}" for name in read - assigned if not NOT_OURS.fullmatch(name))
+    """The variables of the reference."""
+    page = (tree / "docs/ansible/variables.md").read_text()
+    yield from (f"variable {name}" for name in re.findall(r"^\| `(\w+)` \|", page, re.MULTILINE))
 
 
 def playbooks(tree: Path) -> Iterator[str]:
-    """Playbooks, their tags, and roles."""
+    """Playbooks and their tags."""
     for path in files(tree, "site.yml", "playbooks/*.yml"):
         yield f"playbook {path.relative_to(tree)}"
         for listed in re.findall(r"tags: \[(.*)\]", path.read_text()):
             yield from (f"tag {path.name} {tag}" for tag in listed.split(", ") if tag not in ("always", "never"))
-    yield from (f"role {path.parts[-3]}" for path in files(tree, "roles/*/tasks/main.yml"))
 
 
 def fields(kind: str, owner: str, table: dict[str, Any] | None, parent: str = "") -> Iterator[str]:
@@ -85,17 +77,17 @@ def fields(kind: str, owner: str, table: dict[str, Any] | None, parent: str = ""
 
 
 def plugins(tree: Path) -> Iterator[str]:
-    """Modules, filters and other plugins, with the options and return values that `ansible-doc` shows."""
+    """Modules and other plugins, with their options and return values. The filters serve only the playbooks."""
     environment = {**os.environ, "ANSIBLE_COLLECTIONS_PATH": str(tree / "collections")}
-    for collection in files(tree, "collections/swarm/*"):
-        command = [sys.executable, "-m", "ansible.cli.doc", "--metadata-dump", f"swarm.{collection.name}"]
-        dump = subprocess.run(command, cwd=tree, env=environment, input="", capture_output=True, text=True, check=True)
-        for kind, found in json.loads(dump.stdout)["all"].items():
-            for name, about in found.items():
-                if name.startswith("swarm."):
-                    yield f"{kind} {name}"
-                    yield from fields("option", name, about["doc"].get("options"))
-                    yield from fields("return", name, about.get("return"))
+    command = [sys.executable, "-m", "ansible.cli.doc", "--metadata-dump", "swarm.cluster"]
+    dump = subprocess.run(command, cwd=tree, env=environment, input="", capture_output=True, text=True, check=True)
+    for kind, found in json.loads(dump.stdout)["all"].items():
+        for full_name, about in found.items():
+            if kind != "filter" and full_name.startswith("swarm.cluster."):
+                name = full_name.removeprefix("swarm.cluster.")
+                yield f"plugin {kind} {name}"
+                yield from fields("option", name, about["doc"].get("options"))
+                yield from fields("return", name, about.get("return"))
 
 
 def commands(tree: Path) -> Iterator[str]:
@@ -108,19 +100,15 @@ def commands(tree: Path) -> Iterator[str]:
 
 def run_in(tree: Path, *arguments: str | Path) -> list[str]:
     """Run Python with the tree's packages, and return the lines that it prints."""
-    path = os.pathsep.join(
-        str(tree / folder) for folder in ("agent", "client", "collections", "controller", DEPENDENCIES)
-    )
+    path = os.pathsep.join(str(tree / folder) for folder in ("agent", "client", "collections", DEPENDENCIES))
     command = [sys.executable, *map(str, arguments)]
     environment = {**os.environ, "PYTHONPATH": path}
     return subprocess.check_output(command, cwd=tree, env=environment, text=True).splitlines()
 
 
 def routes(tree: Path) -> Iterator[str]:
-    """Each method that is followed by a path, in the files with route tables."""
-    for node in syntax(
-        files(tree, *(f"agent/swarm_agent/api/{name}.py" for name in ("calls", "routes", "local", "cluster")))
-    ):
+    """Each method that is followed by a path in the table of calls."""
+    for node in syntax(files(tree, "agent/swarm_agent/api/calls.py")):
         parts = node.elts if isinstance(node, ast.Tuple) else node.args if isinstance(node, ast.Call) else []
         method, path, *_ = *map(text_of, parts), "", ""
         if method in METHODS and path.startswith("/"):
@@ -147,14 +135,14 @@ def labels(tree: Path) -> Iterator[str]:
 
 def settings(tree: Path) -> Iterator[str]:
     """The keys of agent.toml."""
-    for node in syntax(files(tree, "agent/swarm_agent/node/settings.py", "agent/swarm_agent/identity/settings.py")):
+    for node in syntax(files(tree, "agent/swarm_agent/identity/settings.py")):
         if isinstance(node, ast.ClassDef) and node.name == "Settings":
             yield from (f"setting {ast.unparse(row.target)}" for row in node.body if isinstance(row, ast.AnnAssign))
 
 
 def metrics(tree: Path) -> Iterator[str]:
     """The names in the code, and those that the code composes."""
-    sources = files(tree, *(f"agent/swarm_agent/node/{name}.py" for name in ("*metrics", "introspection", "loop_lag")))
+    sources = files(tree, *(f"agent/swarm_agent/node/{name}.py" for name in ("*metrics", "introspection")))
     nodes = list(syntax(sources))
     names = {text for text in map(text_of, nodes) if METRIC.fullmatch(text) and not text.endswith("_")}
     names |= set(re.findall(r"# TYPE (\w+)", " ".join(run_in(tree, "-c", COMPOSED_METRICS))))
@@ -162,15 +150,14 @@ def metrics(tree: Path) -> Iterator[str]:
 
 
 def targets(tree: Path) -> Iterator[str]:
-    """The Makefile's targets, except for the lanes that other targets run side by side."""
+    """The Makefile's targets."""
     for names in re.findall(r"^([a-z][a-z -]*):(?!=)", (tree / "Makefile").read_text(), re.MULTILINE):
-        yield from (f"make {name}" for name in names.split() if not name.startswith("lane-"))
+        yield from (f"make {name}" for name in names.split())
 
 
-def stored_fields(tree: Path) -> Iterator[str]:
-    """The fields and enum values in the raft log. Releases before 0.5 have no table of kinds, so they list none."""
-    if (tree / "agent/swarm_agent/model/kinds.py").exists():
-        yield from run_in(tree, HERE / "stored_fields.py")
+def stored_fields(tree: Path) -> set[str]:
+    """The fields and enum values in the raft log."""
+    return set(run_in(tree, HERE / "stored_fields.py"))
 
 
 def findings(tree: Path) -> Iterator[str]:
@@ -179,29 +166,67 @@ def findings(tree: Path) -> Iterator[str]:
         yield from (f"finding {name}" for name in re.findall(r' = Kind\(\s*"([\w-]+)",\s*Severity', path.read_text()))
 
 
-READERS = (variables, playbooks, plugins, commands, labels, settings, targets, routes, metrics, stored_fields, findings)
+READERS = (variables, playbooks, plugins, commands, labels, settings, targets, routes, metrics, findings)
 
 
-def names_of(tree: Path) -> list[str]:
-    return sorted({name for reader in READERS for name in reader(tree)})
+class Manual:
+    """The README and the pages in docs/."""
+
+    def __init__(self, tree: Path) -> None:
+        self._readme = (tree / "README.md").read_text()
+        self._text = self._readme + "".join(path.read_text() for path in files(tree, "docs/**/*.md"))
+        self._words = {*re.findall(r"[\w-]+", self._text), *re.findall(r"[\w./-]*\w", self._text)}
+        self._metric_patterns = re.findall(r"`(swarm_\w+\*\w*)`", self._text)
+
+    def shows(self, line: str) -> bool:
+        """Return whether the manual shows a name that a reader has found."""
+        match line.split():
+            case ["make", target]:
+                return bool(re.search(rf"make {target}(?![\w-])", self._readme))
+            case ["playbook", path]:
+                return bool({path, Path(path).name, f"swarm.cluster.{Path(path).stem}"} & self._words)
+            case ["tag", _, tag]:
+                return f"--tags {tag}" in self._text
+            case ["route", method, path]:  # Docker's manual describes the other routes
+                return (
+                    not path.startswith("/swarm-agent/") or f"`{method} {path.replace('{id}', 'TERM')}`" in self._text
+                )
+            case ["metric", name]:
+                return name in self._words or any(fnmatch.fnmatch(name, pattern) for pattern in self._metric_patterns)
+            case ["command", *command]:
+                return self._shows_command(command)
+            case ["argument", *command, argument]:
+                return self._shows_command(command) and self._words.issuperset(argument.split("="))
+            case ["option" | "return", _, path]:
+                return self._words.issuperset(re.split("[.=]", path))
+            case _:
+                return line.split()[-1] in self._words
+
+    def _shows_command(self, words: list[str]) -> bool:
+        """The page of `swarmctl` leaves most of its commands to the page of `swarm`."""
+        return any(" ".join([program, *words[1:]]) in self._text for program in (words[0], "swarm"))
 
 
-def record(commit: str) -> Path:
-    """Write the list and the samples of a commit, and return the list's path."""
+def write_lines(path: Path, lines: set[str]) -> None:
+    path.write_text("".join(f"{line}\n" for line in sorted(lines)))
+
+
+def record(commit: str) -> None:
+    """Write the names and the samples of a commit."""
     with tempfile.TemporaryDirectory() as folder:
+        tree = Path(folder)
         archive = subprocess.check_output(["git", "archive", commit], cwd=ROOT)
-        subprocess.run(["tar", "--extract", "--directory", folder], input=archive, check=True)
-        needed = tomllib.loads(Path(folder, "agent", "pyproject.toml").read_text())["project"]["dependencies"]
+        subprocess.run(["tar", "--extract"], cwd=tree, input=archive, check=True)
+        needed = tomllib.loads((tree / "agent/pyproject.toml").read_text())["project"]["dependencies"]
         install = [sys.executable, "-m", "pip", "install", "--quiet", "--no-compile", "--target", DEPENDENCIES]
-        subprocess.run([*install, *needed], cwd=folder, check=True)
-        names = names_of(Path(folder))
-        samples = run_in(Path(folder), HERE / "stored_samples.py")
+        subprocess.run([*install, *needed], cwd=tree, check=True)
+        manual = Manual(tree)
+        write_lines(PUBLIC_NAMES, {line for reader in READERS for line in reader(tree) if manual.shows(line)})
+        write_lines(STORED_FIELDS, stored_fields(tree).union(STORED_FIELDS.read_text().splitlines()))
+        samples = run_in(tree, HERE / "stored_samples.py")
     short = subprocess.check_output(["git", "rev-parse", "--short=8", commit], cwd=ROOT, text=True).strip()
     (HERE / "samples" / f"{short}.gz").write_bytes(gzip.compress("\n".join(samples).encode(), mtime=0))
-    target = HERE / f"{short}.txt"
-    target.write_text("\n".join(names) + "\n")
-    return target
 
 
 if __name__ == "__main__":
-    print(*(map(record, sys.argv[1:]) if sys.argv[1:] else names_of(ROOT)), sep="\n")
+    record(sys.argv[1])

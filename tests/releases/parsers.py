@@ -27,11 +27,11 @@ def names(command: str, parser: argparse.ArgumentParser) -> Iterator[str]:
             for word, inner in action.choices.items():
                 yield from names(f"{command} {word}", inner)
         elif not action.option_strings:
-            yield from (f"command {command} {choice}" for choice in action.choices or ())
+            yield from (f"argument {command} {choice}" for choice in action.choices or ())
         elif action.dest != "help":
             for flag in action.option_strings:
-                yield f"flag {command} {flag}"
-                yield from (f"flag {command} {flag}={choice}" for choice in action.choices or ())
+                yield f"argument {command} {flag}"
+                yield from (f"argument {command} {flag}={choice}" for choice in action.choices or ())
 
 
 if __name__ == "__main__":

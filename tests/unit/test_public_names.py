@@ -1,4 +1,7 @@
-"""Every public name of a release still exists. tests/releases/names.py writes the lists; never remove a line."""
+"""Every name that the manual of the last release shows still exists.
+
+To remove a name, delete its line in tests/releases/public_names.txt, and give the upgrade step in the changelog.
+"""
 
 from __future__ import annotations
 
@@ -15,18 +18,16 @@ from tests.unit.node.whole_node import hosts, init_request
 
 __all__ = ["hosts"]
 
-RELEASED = {line for path in names.HERE.glob("*.txt") for line in path.read_text().splitlines()}
-NEVER_REPORTED = {"finding rerun"}  # warnings whose cause is gone; no option could name them
+RELEASED = names.PUBLIC_NAMES.read_text().splitlines()
 KINDS = {
     names.variables: {"variable"},
-    names.playbooks: {"playbook", "role", "tag"},
-    names.plugins: {"module", "filter", "inventory", "callback", "become", "lookup", "option", "return"},
-    names.commands: {"command", "flag"},
+    names.playbooks: {"playbook", "tag"},
+    names.plugins: {"plugin", "option", "return"},
+    names.commands: {"command", "argument"},
     names.labels: {"label", "environment"},
     names.settings: {"setting"},
     names.findings: {"finding"},
     names.targets: {"make"},
-    names.stored_fields: {"stored"},
 }
 
 
@@ -42,7 +43,7 @@ def test_every_kind_of_name_has_a_test():
 
 @pytest.mark.parametrize("reader", KINDS, ids=lambda reader: reader.__name__)
 def test_no_name_has_disappeared(reader):
-    assert sorted(released(*KINDS[reader]) - set(reader(names.ROOT)) - NEVER_REPORTED) == []
+    assert sorted(released(*KINDS[reader]) - set(reader(names.ROOT))) == []
 
 
 def test_the_agent_still_answers_every_route():

@@ -17,14 +17,18 @@ CHECKOUT = "checkout"
 
 
 @pytest.fixture(scope="module", params=[*RECORDED, CHECKOUT])
-def release(request):
-    """The samples as pairs of a kind and an object, and the lines of the stored fields."""
+def samples(request):
+    """Pairs of a kind and an object."""
     if request.param == CHECKOUT:
-        lines, listed = names.run_in(names.ROOT, names.HERE / "stored_samples.py"), names.stored_fields(names.ROOT)
+        lines = names.run_in(names.ROOT, names.HERE / "stored_samples.py")
     else:
         lines = gzip.decompress((names.HERE / "samples" / f"{request.param}.gz").read_bytes()).splitlines()
-        listed = (names.HERE / f"{request.param}.txt").read_text().splitlines()
-    return list(map(json.loads, lines)), {it for it in listed if it.startswith("stored ") and "=" not in it}
+    return list(map(json.loads, lines))
+
+
+@pytest.fixture(scope="module")
+def stored_fields():
+    return names.stored_fields(names.ROOT)
 
 
 def list_paths(value, path):
@@ -38,14 +42,19 @@ def list_paths(value, path):
             yield from list_paths(item, path if is_key_of_map else f"{path}.{key}")
 
 
-def test_the_samples_set_each_stored_field(release):
-    samples, fields = release
+def test_no_field_or_enum_value_of_any_release_has_disappeared(stored_fields):
+    released = set(names.STORED_FIELDS.read_text().splitlines())
+    assert released and sorted(released - stored_fields) == []
+
+
+@pytest.mark.parametrize("samples", [CHECKOUT], indirect=True)
+def test_the_samples_set_each_stored_field(samples, stored_fields):
+    fields = {line for line in stored_fields if "=" not in line}
     used = {path for kind, sample in samples for path in list_paths(sample, f"stored {kind}")}
     assert fields and sorted(fields - used) == []
 
 
-def test_each_sample_is_stored_again_with_all_its_values(release):
-    samples, _fields = release
+def test_each_sample_is_stored_again_with_all_its_values(samples):
     for kind, sample in samples:
         opened = decode_stored(BY_NAME[kind], msgspec.Raw(json.dumps(sample)))
         assert lost(sample, json.loads(encode_stored(opened)), kind) == []

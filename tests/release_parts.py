@@ -15,14 +15,26 @@ import sys
 from collections.abc import Callable, Iterable
 from pathlib import Path
 
-from tests.shares import NUMBERS
+from tests.shares import LABS, NUMBERS
 from tests.summary import RESULTS
 from tests.support.checked_out import ROOT, files_digest, git
 
-ON_VMS = ("test-kernel", "test-first-site", "test-arm", "molecule")
-PARTS = {it: [it] for it in ("test", "test-deep", "test-pythons", "test-oldest", *ON_VMS)}
-"""Each part with its arguments for make."""
-SHARES = {f"share-{number}": ["test-share", f"SHARE={number}"] for number in NUMBERS}
+PARTS = {
+    "test": "make test",
+    "test-deep": "make test-deep SHARE=",
+    # The unit tests on the servers' oldest Python, playbooks on the oldest Ansible, and a site on the newest Python.
+    "test-pythons": "tests/pythons",
+    # Debian 12 and its engine: main features, the router, a comparison with its Swarm, an upgrade to the newest engine.
+    "test-oldest": f"LAB_ENGINE=20.10 .venv/bin/pytest -q -n {LABS} --as-cores-allow --dist loadfile"
+    " --no-loadscope-reorder tests/beside tests/compat/test_other_clients.py tests/lab/test_router.py"
+    " tests/lab/test_acme.py tests/engines",
+    "test-kernel": "make test-kernel",
+    "test-first-site": ".venv/bin/pytest -q tests/kernel/first_site.py",
+    "test-arm": "export LAB_NAME=arm; trap 'tests/lab/lab down' EXIT; .venv/bin/pytest -q tests/arm/mixed_cluster.py",
+    "molecule": 'PATH="$PWD/.venv/bin:$PATH" molecule test --all',
+}
+"""Each part with its shell command."""
+SHARES = {f"share-{number}": f"make test-deep SHARE={number}" for number in NUMBERS}
 """These can take the place of test-deep, for example on several days."""
 PROSE = ("*.md", "docs/images", "mkdocs.yml", ".github", "tests/durations.json")
 """The files that cannot change a result."""
@@ -56,14 +68,19 @@ def resume(
     return passed
 
 
+def run_part(part: str) -> bool:
+    """Run a part, and return whether it has passed."""
+    return subprocess.call((PARTS | SHARES)[part], shell=True, cwd=ROOT) == 0
+
+
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--part", choices=PARTS | SHARES, help="run only this part")
     parser.add_argument("--status", action="store_true", help="run nothing")
-    arguments, targets = parser.parse_args(), PARTS | SHARES
+    arguments = parser.parse_args()
     parts = [] if arguments.status else [arguments.part] if arguments.part else list(PARTS)
     RESULTS.mkdir(parents=True, exist_ok=True)
-    passed = resume(parts, version, RESULTS / "release.json", lambda it: not subprocess.call(["make", *targets[it]]))
+    passed = resume(parts, version, RESULTS / "release.json", run_part)
     now = version()
     print(f"Parts of the release tests for the files with the hash {now}:")
     for part in PARTS:

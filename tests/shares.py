@@ -88,7 +88,7 @@ def main() -> int:
     if arguments.all:
         return run(deep_files(), "deep")
     number = arguments.number or NUMBERS[commit_number() % len(NUMBERS)]
-    title = f"Share {number} of {len(NUMBERS)}. To repeat it: make test-share SHARE={number}"
+    title = f"Share {number} of {len(NUMBERS)}. To repeat it: make test-deep SHARE={number}"
     print(title, flush=True)
     code = run(shares[number], f"share-{number}")
     print(title)

@@ -40,4 +40,4 @@ jobs:
           newest=$(curl --fail --silent --show-error "$archives/" | grep -oE 'docker-[0-9]+\.[0-9]+\.[0-9]+\.tgz' | sort -V | tail -n 1)
           curl --fail --silent --show-error "$archives/$newest" | tar --extract --gzip --directory "$RUNNER_TEMP"
           "$RUNNER_TEMP/docker/dockerd" --version
-      - run: sudo make test-engine-folder LAB_ENGINE_FOLDER="$RUNNER_TEMP/docker" PYTHON="$(command -v python3)"
+      - run: sudo make engines LAB_ENGINE_FOLDER="$RUNNER_TEMP/docker" PYTHON="$(command -v python3)"

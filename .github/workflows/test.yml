@@ -48,4 +48,4 @@ jobs:
       - uses: actions/setup-python@v7
         with:
           python-version-file: .python-version
-      - run: sudo make test-share SHARE=${{ matrix.share }} PYTHON="$(command -v python3)"
+      - run: sudo make test-deep SHARE=${{ matrix.share }} PYTHON="$(command -v python3)"

@@ -1,4 +1,6 @@
-"""An emulated arm64 host works in a cluster with x86-64 hosts. `make test-arm` runs this file, and no share does.
+"""An emulated arm64 host works in a cluster with x86-64 hosts.
+
+`make test-release PART=test-arm` runs this file, and no share does.
 
 The tests are the steps of one story.
 """

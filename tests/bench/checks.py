@@ -1,4 +1,4 @@
-"""`make bench-checks`: what the hosts' checks cost, and how soon they name a failure.
+"""What the hosts' checks cost, and how soon they name a failure.
 
     python -m tests.bench.checks [--part growth|idle|named] [--before COMMIT] [--seconds 60] [--rounds 2]
 

@@ -1,4 +1,4 @@
-"""Creates and removes services continuously, to show resource leaks in the agents. Part of `make bench-soak`.
+"""Creates and removes services continuously, to show resource leaks in the agents.
 
     python -m tests.bench.churn [--minutes 60]
 

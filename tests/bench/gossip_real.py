@@ -1,6 +1,6 @@
 """Compares the gossip driver with Debian's `serf` (memberlist, default settings) on real loopback sockets.
 
-    make bench-gossip        or: python -m tests.bench.gossip_real [--nodes 50] [--quiet 20] [--kills 3] [--starve 30]
+    python -m tests.bench.gossip_real [--nodes 50] [--quiet 20] [--kills 3] [--starve 30]
 
 Both clusters run at the same time and get the same faults at the same moments, so machine load affects both equally:
 
@@ -319,7 +319,7 @@ def main() -> None:
         asyncio.run(drive(options.drive.split(",")))
         return
     if shutil.which("serf") is None:
-        raise SystemExit("serf is not installed: apt-get install serf, or make bench-gossip, which does it")
+        raise SystemExit("serf is not installed: apt-get install serf")
     asyncio.run(main_async(options))
 
 

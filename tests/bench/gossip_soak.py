@@ -1,6 +1,6 @@
 """Looks for false alarms under CPU load, then measures recovery from a power-off.
 
-    make bench-soak MINUTES=30      or: python -m tests.bench.gossip_soak [--minutes 30] [--hogs 2] [--kills 5]
+    python -m tests.bench.gossip_soak [--minutes 30] [--hogs 2] [--kills 5]
 
 The lab has three hosts with default settings, one manager and twelve tasks. Each host runs `--hogs` busy loops for the
 whole time, and a second service is deployed again and again. The script lists the nodes and problems every second. It

@@ -1,4 +1,4 @@
-"""`make bench-vm`: compares web requests with Docker Swarm, on virtual machines with IPVS and WireGuard.
+"""Compares web requests with Docker Swarm, on virtual machines with IPVS and WireGuard.
 
     python -m tests.bench.on_vms [--rounds 3]
 

@@ -2,6 +2,7 @@
 
 import argparse
 import random
+import subprocess
 import sys
 import tempfile
 import time
@@ -9,6 +10,7 @@ from contextlib import redirect_stdout
 
 from tests.bench import failover
 from tests.support import story
+from tests.support.checked_out import ROOT
 from tests.support.new_hosts import new_lab
 from tests.support.records import SAVED, longest_gap
 
@@ -41,6 +43,8 @@ def main():
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--part", choices=PARTS, help="only this table")
     options, lines = parser.parse_args(), []
+    # This installs programs and starts this machine's engine.
+    subprocess.run(["make", "hosts"], cwd=ROOT, stdout=sys.stderr, check=True)
     for part in [options.part] if options.part else PARTS:
         lines.append("")
         with redirect_stdout(sys.stderr), new_lab() as lab, tempfile.TemporaryDirectory() as home:

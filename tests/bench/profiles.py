@@ -1,4 +1,4 @@
-"""`make bench-profile`: samples the agent's CPU time with py-spy on lab hosts; writes docs/benchmarks/profiles.md.
+"""Samples the agent's CPU time with py-spy on lab hosts; writes docs/benchmarks/profiles.md.
 
     python -m tests.bench.profiles [--seconds 30] [--out docs/benchmarks/profiles.md]
 
@@ -147,7 +147,7 @@ def document(profiles: list[Profile], seconds: float) -> str:
     date = datetime.date.today().isoformat()
     head = f"""# Where the agent's time goes
 
-Made by `make bench-profile` on {date}. py-spy took {HZ} samples a second for {seconds:.0f} s (the last profile:
+Made by `make bench NAME=profiles` on {date}. py-spy took {HZ} samples a second for {seconds:.0f} s (the last profile:
 {REMOVAL:.0f} s) of the agent's process on a lab host. Only time with the interpreter's lock counts, not waiting or disk
 writes. Each sample counts for the innermost function of this project; `main` is the event loop itself.
 

@@ -1,4 +1,4 @@
-"""`make bench-quick`: compares this checkout with an earlier commit on the same hosts, in about ten minutes.
+"""Compares this checkout with an earlier commit on the same hosts, in about ten minutes.
 
     python -m tests.bench.quick [--before COMMIT] [--rounds 3] [--cases throughput rates_of_one …]
 

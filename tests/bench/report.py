@@ -192,7 +192,7 @@ Load average at the start of each round: {loads}. It includes the start of the h
 - The rates of creates use an image with a digest. All other services name only a tag.
 - A round has 15 short turns for names and traffic, and 3 for web requests.
 - The client is on one host and the servers are on another. Published ports are used at a third one. "Host to host" uses
-  no cluster network. Swarm's VIPs and published ports need IPVS; `make bench-vm` compares them on virtual machines.
+  no cluster network. Swarm's VIPs and published ports need IPVS; `make bench NAME=on_vms` compares them on VMs.
 - Both systems start with bridge netfilter off, as on a freshly booted host. Swarm's engine turns it on.
 - A power failure first cuts the host's link. The time to kill the host is part of both figures.
 """

@@ -1,6 +1,6 @@
 """Clients other than the newest CLI, on a running cluster: the hosts' own docker command, and docker-py.
 
-`make test-oldest` also runs this file. There, the hosts have Debian 12's docker 20.10.
+`make test-release PART=test-oldest` also runs this file. There, the hosts have Debian 12's docker 20.10.
 """
 
 from __future__ import annotations

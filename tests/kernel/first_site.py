@@ -1,7 +1,7 @@
 """A new user follows docs/start/first-site.md on a server with cgroup v2, IPVS and 1 GB of memory.
 
 Then a backup is restored, the server reboots, and memory runs out. The tests are the steps of one story.
-`make test-first-site` runs it on this machine, and the file's name keeps other runs from collecting it.
+`make test-release PART=test-first-site` runs it on this machine, and its name keeps other runs from collecting it.
 """
 
 from __future__ import annotations

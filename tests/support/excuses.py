@@ -1,7 +1,7 @@
 """Which requests a fault may fail, and for how long.
 
 An excuse ends when the product has recovered, or else at the limit of its kind. The limits are several times the usual
-outage, so that a slow machine passes. `make bench-outage` measures the real figures.
+outage, so that a slow machine passes. `make bench NAME=outage` measures the real figures.
 """
 
 from dataclasses import dataclass

@@ -278,7 +278,8 @@ def document(rows: list[Row], date: str) -> str:
     limit = round(100 / rows[-1].idle_processor * rows[-1].nodes, -3)
     return f"""# How cost grows
 
-Made by `make bench-growth` on {date}. One process is a real leader. Another has all nodes, with real sessions
+Made by `make bench NAME=growth ARGS="--out docs/benchmarks/growth.md"` on {date}.
+One process is a real leader. Another has all nodes, with real sessions
 (certificates, TLS, WebSockets, heartbeats), but only pretends to run their tasks: they are RUNNING after a third of a
 second. Engines, gossip and data plane are left out, because their cost does not fall on the leader.
 

@@ -1,4 +1,4 @@
-"""A benchmark script stays only while a target or a test uses it, or while the manual publishes its figure."""
+"""A benchmark script stays only while a test or CONTRIBUTING.md names it, or while the manual publishes its figure."""
 
 import re
 
@@ -11,7 +11,7 @@ FIGURE = re.compile(r"\| \d|\d (s|ms|µs|%|MiB)(?!\w)")
 
 
 def named_in(text):
-    return set(re.findall(r"tests[./]bench[./](\w+)", text))
+    return set(re.findall(r"(?:tests[./]bench[./]|make bench NAME=)(\w+)", text))
 
 
 def imported_by(text, package):
@@ -22,7 +22,7 @@ def imported_by(text, package):
 
 def test_each_script_is_used_or_has_a_published_figure():
     sections = [section for page in PAGES for section in re.split(r"^#+ ", page, flags=re.MULTILINE)]
-    kept = {"__main__", *named_in((ROOT / "Makefile").read_text())}
+    kept = {"__main__", *named_in((ROOT / "CONTRIBUTING.md").read_text())}
     kept |= {name for section in sections if FIGURE.search(section) for name in named_in(section)}
     for path in (ROOT / "tests").rglob("*.py"):
         kept |= imported_by(path.read_text(), r"tests\.bench\.?")

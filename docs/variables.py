@@ -44,15 +44,12 @@ INVENTORY = ("Engines", "Agents", "HTTPS", "Certificates", "Membership")
 
 DEFAULTS = """---
 # Written by docs/variables.py from vars/main.yml.
-# The lookup tests whether an old name is set. The filter `default` would also hide a mistake in its value.
 """
 PAGE = """# Variables
 
 Written by `docs/variables.py`; do not edit it. Set variables in your inventory, in `group_vars` or with `-e`. A
 value of the wrong type, or a key that a dictionary does not have, stops the run before anything changes. A name that
 looks like a misspelt variable causes a warning, or an error if it resembles the variable for encryption or backups.
-
-A variable with an old name accepts both names in every release. If both are set, the name with `swarm_` wins.
 """
 
 
@@ -70,20 +67,9 @@ def plain(text: str) -> str:
     return " ".join(re.sub(r"\bC\(([^()]*)\)", r"`\1`", text).split())
 
 
-def default_of(option: dict[str, Any]) -> str:
-    """A variable's default as YAML: the value of its old name if that is set, otherwise the table's default."""
-    old = option.get("old_name")
-    if not old:
-        return json.dumps(option["default"])
-    if "default" not in option:
-        return f'"{{{{ {old} }}}}"'
-    is_set = f'q("ansible.builtin.varnames", "^{old}$")'
-    return f">-\n  {{{{ {old} if {is_set}\n     else {json.dumps(option['default'])} }}}}"
-
-
 def defaults(options: dict[str, Any]) -> str:
     """The role's defaults."""
-    lines = [f"{name}: {default_of(option)}" for name, option in options.items() if {"default", "old_name"} & {*option}]
+    lines = [f"{name}: {json.dumps(option['default'])}" for name, option in options.items() if "default" in option]
     return DEFAULTS + "\n".join(lines) + "\n"
 
 
@@ -91,7 +77,7 @@ def page(options: dict[str, Any]) -> str:
     """The reference for users."""
     parts = [PAGE]
     for heading in GROUPS:
-        parts.append(f"\n## {heading}\n\n| Variable | Old name | Default | Meaning |\n| --- | --- | --- | --- |\n")
+        parts.append(f"\n## {heading}\n\n| Variable | Default | Meaning |\n| --- | --- | --- |\n")
         for name, option in options.items():
             if group_of(name) == heading:
                 default = f"`{json.dumps(option['default'])}`" if "default" in option else ""
@@ -99,8 +85,7 @@ def page(options: dict[str, Any]) -> str:
                 told = plain(option["description"]) + (f" One of {', '.join(choices)}." if choices else "")
                 if keys := option.get("allowed_keys"):
                     told += f" Keys: {', '.join(f'`{key}`' for key in keys)}."
-                old = f"`{option['old_name']}`" if "old_name" in option else ""
-                parts.append(f"| `{name}` | {old} | {default} | {told} |\n")
+                parts.append(f"| `{name}` | {default} | {told} |\n")
     return "".join(parts)
 
 

@@ -40,7 +40,7 @@
         quiet: true
 
 - name: Read the Docker Swarm
-  hosts: "{{ swarm_adopt_from | default(adopt_from | default('')) or 'all:!all' }}"
+  hosts: "{{ swarm_adopt_from | default('') or 'all:!all' }}"
   strategy: linear
   become: true
   become_method: "{{ lookup('swarm.cluster.become_method') }}"

@@ -45,7 +45,7 @@
 
         - name: Write, encrypt and check the snapshot
           ansible.builtin.command:
-            argv: ["{{ swarm_asked_swarmctl }}", snapshot, save, --key-file, "{{ backup_folder }}/snapshot.key",
+            argv: ["{{ swarm_asked_swarmctl }}", state, save, --key-file, "{{ backup_folder }}/snapshot.key",
                    "{{ backup_folder }}/saved.snapshot"]
           changed_when: true
 

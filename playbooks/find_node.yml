@@ -17,7 +17,7 @@
   roles:
     - role: swarm
   vars:
-    find_name: "{{ swarm_node | default(node | default('')) | string }}"
+    find_name: "{{ swarm_node | default('') | string }}"
   tasks:
     - name: Check that a node is given
       ansible.builtin.assert:
@@ -51,7 +51,7 @@
       {%- set about = hostvars[name] -%}
       {%- set _ = found.update({name: {
             'node_id': (about.node_self | default({})).node_id | default(''),
-            'addresses': [about.swarm_cluster_address | default(about.cluster_address | default('')),
+            'addresses': [about.swarm_cluster_address | default(''),
                           about.ansible_host | default('')] | select | list}}) -%}
       {%- endfor -%}
       {{ found }}

@@ -29,7 +29,7 @@
       {%- set found = {} -%}
       {%- for name in quorum_hosts -%}
       {%- set about = hostvars[name] -%}
-      {%- set _ = found.update({name: [about.swarm_cluster_address | default(about.cluster_address | default('')),
+      {%- set _ = found.update({name: [about.swarm_cluster_address | default(''),
                                        about.ansible_host | default(name)] | select | list}) -%}
       {%- endfor -%}
       {{ found }}

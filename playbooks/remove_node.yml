@@ -96,7 +96,6 @@
                    --wait, "{{ swarm_drain_timeout | int }}"]
           register: remove_images
           changed_when: false
-          failed_when: remove_images.rc not in (0, 2)  # agents before 0.6 lack the command
           when: remove_drained is not skipped
 
         - name: Wait until other hosts keep the node's backups
@@ -105,7 +104,6 @@
                    --wait, "{{ swarm_drain_timeout | int }}"]
           register: remove_backups
           changed_when: false
-          failed_when: remove_backups.rc not in (0, 2)
           when: remove_drained is not skipped
 
         - name: Demote a manager

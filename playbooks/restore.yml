@@ -10,7 +10,7 @@
 - name: Check the inventory
   ansible.builtin.import_playbook: check_inventory.yml
   vars:
-    check_needs: "{{ swarm_restore_host | default(restore_host | default('managers[0]')) }}"
+    check_needs: "{{ swarm_restore_host | default('managers[0]') }}"
 
 - name: Collect the state backups that the hosts keep
   hosts: managers:workers
@@ -27,7 +27,7 @@
       when: swarm_backup_repository == 'cluster'
 
 - name: Restore the cluster
-  hosts: "{{ swarm_restore_host | default(restore_host | default('managers[0]')) }}"
+  hosts: "{{ swarm_restore_host | default('managers[0]') }}"
   strategy: linear
   become: true
   become_method: "{{ lookup('swarm.cluster.become_method') }}"
@@ -86,7 +86,7 @@
 
         - name: Create the cluster from the backup
           ansible.builtin.command:
-            argv: "{{ [restore_swarmctl, 'snapshot', 'restore', '--key-file', restore_folder ~ '/snapshot.key']
+            argv: "{{ [restore_swarmctl, 'state', 'restore', '--key-file', restore_folder ~ '/snapshot.key']
               + (['--advertise-addr', restore_address] if restore_address else [])
               + [restore_folder ~ '/restored.snapshot'] }}"
           changed_when: true

@@ -36,7 +36,7 @@ from .operation import Operation, chosen, operate, servers_of
 from .server import Server
 
 _SETTINGS = ("swarm_drain_timeout", "swarm_drop_writes", "swarm_drain_accept", "swarm_router_notice")
-_OLD_TIMEOUT, _ADDRESSES = "drain_timeout", ("swarm_cluster_address", "cluster_address")
+_ADDRESS = "swarm_cluster_address"
 _TRUTH = {"true": True, "yes": True, "false": False, "no": False}
 _IN_FOREGROUND = "-oControlPersist=no"  # a tunnel watches its ssh, and inventories often set the opposite
 
@@ -85,7 +85,7 @@ class NeedsPlaybook(Exception):
 def _set(operation: Operation, name: str, wanted: str, **flags: object) -> tuple[str, str]:
     """Returns the host's name, and that with its node's if they differ. `flags` replace variables of the inventory,
     unless they are None."""
-    hosts = operation.describe(*_SETTINGS, _OLD_TIMEOUT, *_ADDRESSES)
+    hosts = operation.describe(*_SETTINGS, _ADDRESS)
     servers = servers_of(hosts)
     server = listed_as(servers, name)
     shown = name = server.name if server else name
@@ -115,7 +115,7 @@ def settings_of(hosts: Mapping[str, Described], flags: Mapping[str, object]) -> 
                 raise NeedsPlaybook(f"{host} has the unknown variable {name}")
         texts = {**described["variables"], **given}
         try:
-            timeout = int(texts.get("swarm_drain_timeout", texts.get(_OLD_TIMEOUT, 300)))
+            timeout = int(texts.get("swarm_drain_timeout", 300))
             drop_writes = _TRUTH[texts.get("swarm_drop_writes", "false").lower()]
             accept = _parse_costs(texts.get("swarm_drain_accept", ""))
             found.add(Settings(timeout, drop_writes, int(texts.get("swarm_router_notice", 0)), accept))
@@ -157,7 +157,7 @@ def _node_id(
     """A name in the inventory may be another node's hostname. So the host is asked, unless its address fits too."""
     summaries, listed = [node_summary(node) for node in nodes], {}
     if server:
-        addresses = [server.address, *filter(None, map(hosts[name]["variables"].get, _ADDRESSES))]
+        addresses = [server.address, *filter(None, [hosts[name]["variables"].get(_ADDRESS)])]
         alike = [(it["hostname"] == name, it["address"] in addresses) for it in summaries]
         is_certain = list(filter(any, alike)) == [(True, True)]
         listed[name] = {"node_id": "" if is_certain else _own_id(operation, server), "addresses": addresses}

@@ -1,7 +1,6 @@
 ---
 # Variables for playbooks that use this role:
-# - agent_check_only (or agent_only_look): in check mode, do not report a change. `agent_run.actions` lists what a real
-#   run would do.
+# - agent_check_only: in check mode, do not report a change. `agent_run.actions` lists what a real run would do.
 # - agent_router: whether the host has the router, instead of `swarm_router`.
 # - agent_router_address: its floating address, instead of `swarm_router_address`.
 # - agent_defer_restart: do not restart the agent of a host that is in a cluster. If a restart is needed,
@@ -45,7 +44,7 @@
     unlock_key: "{{ swarm_unlock_key | default(omit, true) }}"
     defer_restart: "{{ agent_defer_restart | default(false) }}"
   register: agent_run
-  changed_when: agent_run is changed and not (agent_check_only | default(agent_only_look | default(false)))
+  changed_when: agent_run is changed and not (agent_check_only | default(false))
   vars:
     agent_build: >-
       {{ agent_archives.results | selectattr('item', 'eq', ansible_facts['swarm_host']['platform']) | first }}

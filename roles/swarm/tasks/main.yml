@@ -11,10 +11,10 @@
         quiet: true
       any_errors_fatal: true
 
-    - name: Warn about misspelt variables and old names
+    - name: Warn about misspelt variables
       ansible.builtin.debug:
-        msg: "{{ swarm_findings.misspelt + swarm_findings.old_names }}"
-      when: (['misspelt', 'old_names'] | map('extract', swarm_findings) | flatten) | length > 0
+        msg: "{{ swarm_findings.misspelt }}"
+      when: swarm_findings.misspelt | length > 0
 
     - name: Remember that the variables are checked
       ansible.builtin.set_fact:

@@ -1,8 +1,9 @@
 ---
-swarm_findings: "{{ ansible_play_batch | swarm.cluster.variable_findings(hostvars, swarm_variables) }}"
+swarm_findings: >-
+  {{ ansible_play_batch | swarm.cluster.variable_findings(hostvars, swarm_variables, q('ansible.builtin.varnames', '.')) }}
 
 # The node for drain.yml and remove_node.yml. The inventory plugin sets swarm_node too, to a dictionary.
-swarm_named_node: "{{ (node | default('') if swarm_node is mapping else swarm_node) | string }}"
+swarm_named_node: "{{ ('' if swarm_node is mapping else swarm_node) | string }}"
 
 # The folder that the role certificates protects and reset.yml cleans.
 swarm_state_dir: "{{ swarm_certificates_state_dir or swarm_agent_settings.state_dir | default('/var/lib/swarm-agent') }}"
@@ -15,14 +16,12 @@ swarm_asked_swarmctl: >-
 
 # All variables that you can set in an inventory, in group_vars or with -e, in the format of a module's argument spec.
 # `make reference` generates defaults/main.yml, the list in inventories/three-nodes.yml and docs/ansible/variables.md from
-# it. Three keys are not part of an argument spec:
-# - old_name: a name of an earlier release. It supplies the variable's default, so the new name wins. Never remove one.
+# it. Two keys are not part of an argument spec:
 # - allowed_keys: the keys of a dictionary. Other keys are refused.
 # - keys_elsewhere: keys that are refused because another variable sets them, and that variable.
 swarm_variables:
   # Engines
   swarm_engine_packages:
-    old_name: engine_packages
     description: >-
       Packages to install on hosts without an engine, by OS family (C(debian) or C(rhel)). The first package contains
       dockerd. For Docker's own repository, use C([docker-ce]). An installed engine keeps its package.
@@ -30,32 +29,27 @@ swarm_variables:
     allowed_keys: [debian, rhel]
     default: {debian: [docker.io], rhel: [docker-ce, docker-ce-cli, containerd.io]}
   swarm_engine_version:
-    old_name: engine_version
     description: >-
       Version or version prefix to install on hosts without an engine, such as C("28"). Empty means the repositories'
       default.
     type: str
     default: ""
   swarm_engine_daemon_options:
-    old_name: engine_daemon_options
     description: >-
       Additional options for C(/etc/docker/daemon.json), such as C({registry-mirrors: ["https://mirror.example"]}).
     type: dict
     default: {}
   swarm_engine_context:
-    old_name: engine_context
     description: Name of the docker CLI context for the cluster, for root and the connecting user. Empty means none.
     type: str
     default: swarm
 
   # Agents
   swarm_agent_home:
-    old_name: agent_home
     description: Directory on the hosts that holds the installed agent versions.
     type: path
     default: /opt/swarm-agent
   swarm_agent_settings:
-    old_name: agent_settings
     description: >-
       Settings for C(/etc/swarm-agent/agent.toml), such as C({log_level: debug}). Omitted settings keep their defaults.
     type: dict
@@ -67,7 +61,6 @@ swarm_variables:
     type: str
     default: ""
   swarm_agent_archive:
-    old_name: agent_archive
     description: Path of an agent archive on the controller. Empty means the archive that matches the playbooks.
     type: str
     default: ""
@@ -119,22 +112,18 @@ swarm_variables:
 
   # Certificates
   swarm_certificates_root_cert:
-    old_name: certificates_root_cert
     description: PEM file on the controller with your own root certificate for a new cluster. Empty means a generated one.
     type: str
     default: ""
   swarm_certificates_root_key:
-    old_name: certificates_root_key
     description: PEM file with the key of that certificate.
     type: str
     default: ""
   swarm_certificates_expiry:
-    old_name: certificates_expiry
     description: Validity period of host certificates. Hosts renew them before they expire.
     type: str
     default: 90d
   swarm_certificates_state_dir:
-    old_name: certificates_state_dir
     description: >-
       Folder on the hosts that only root may read and from which C(reset.yml) deletes the agent's files.
       Empty means the agent's state folder.
@@ -144,7 +133,6 @@ swarm_variables:
 
   # Membership
   swarm_cluster_address:
-    old_name: cluster_address
     description: >-
       Address or interface that other hosts use to reach a host. Empty means one that their probes reach, and a private one
       before a public one. A member keeps its address.
@@ -169,18 +157,15 @@ swarm_variables:
     type: bool
     default: true
   swarm_cluster_node_labels:
-    old_name: cluster_node_labels
     description: "Labels to add to a host's node, such as C({disk: ssd})."
     type: dict
     default: {}
   swarm_cluster_node_availability:
-    old_name: cluster_node_availability
     description: Availability of a host's node, which controls whether it accepts tasks. Empty changes nothing.
     type: str
     choices: ["", active, pause, drain]
     default: ""
   swarm_cluster_settings:
-    old_name: cluster_settings
     description: >-
       Cluster settings, as parameters of M(swarm.cluster.swarm_cluster), such as
       C({acme_contact: [ops@example.com], access_log: true}). Omitted settings stay as they are. Managers on
@@ -223,13 +208,11 @@ swarm_variables:
     allowed_keys: [enabled]
     default: {}
   swarm_cluster_address_pools:
-    old_name: cluster_address_pools
     description: Pools for the subnets of overlay networks, used when the cluster is created. Empty means C(10.0.0.0/8).
     type: list
     elements: str
     default: []
   swarm_cluster_subnet_size:
-    old_name: cluster_subnet_size
     description: Prefix length of the subnets allocated from the address pools.
     type: int
     default: 24
@@ -240,12 +223,10 @@ swarm_variables:
     type: raw
     default: auto
   swarm_cluster_wait_timeout:
-    old_name: cluster_wait_timeout
     description: Seconds to wait until a host has created or joined the cluster, and until its router serves.
     type: int
     default: 180
   swarm_preflight_accept:
-    old_name: preflight_accept
     description: >-
       Preflight checks whose findings are ignored, such as C([memory, clock]).
       C(paths) and C(nat) let hosts join in spite of lost probes.
@@ -256,20 +237,17 @@ swarm_variables:
 
   # drain.yml, remove_node.yml
   swarm_node:
-    old_name: node
     description: >-
       The node for C(drain.yml), C(remove_node.yml) and C(replace_node.yml), by its name in the inventory, its hostname
       or its id.
     type: str
     default: ""
   swarm_availability:
-    old_name: availability
     description: The availability that C(drain.yml) sets.
     type: str
     choices: [active, pause, drain]
     default: drain
   swarm_drain_timeout:
-    old_name: drain_timeout
     description: Seconds to wait until a node's tasks have ended and its managed volumes have moved.
     type: int
     default: 300
@@ -333,23 +311,19 @@ swarm_variables:
     type: str
     default: "1"
   swarm_upgrade_drain:
-    old_name: upgrade_drain
     description: Whether to drain a host before its upgrade.
     type: bool
     default: false
   swarm_upgrade_engine_version:
-    old_name: upgrade_engine_version
     description: Engine version or version prefix to upgrade to. Empty does not change the engine.
     type: str
     default: ""
   swarm_upgrade_engine_packages:
-    old_name: upgrade_engine_packages
     description: Packages that replace the current engine packages. Empty keeps them.
     type: list
     elements: str
     default: []
   swarm_upgrade_ignore_services:
-    old_name: upgrade_ignore_services
     description: Services that are allowed to have missing tasks during an upgrade.
     type: list
     elements: str
@@ -360,19 +334,16 @@ swarm_variables:
     type: str
     default: ""
   swarm_upgrade_timeout:
-    old_name: upgrade_timeout
     description: Seconds to wait until a host is ready after its upgrade.
     type: int
     default: 300
 
   # backup.yml, restore.yml, restore_cluster.yml
   swarm_backup_key_file:
-    old_name: backup_key_file
     description: File on the controller with the passphrase that encrypts backups.
     type: str
     default: ""
   swarm_backup_file:
-    old_name: backup_file
     description: >-
       Path of the backup on the controller. Empty means a new file in C(backups/), under the directory where Ansible was
       started.
@@ -396,12 +367,10 @@ swarm_variables:
     type: path
     default: /run/swarm-agent
   swarm_restore_host:
-    old_name: restore_host
     description: Host that restores the cluster from a backup.
     type: str
     default: managers[0]
   swarm_restore_advertise_addr:
-    old_name: restore_advertise_addr
     description: Address that the restoring host advertises. Empty means its only address.
     type: str
     default: ""
@@ -412,59 +381,49 @@ swarm_variables:
 
   # rotate_ca.yml, rotate_tokens.yml
   swarm_rotate_cert:
-    old_name: rotate_cert
     description: PEM file on the controller with the new root certificate. Empty means that the cluster generates one.
     type: str
     default: ""
   swarm_rotate_key:
-    old_name: rotate_key
     description: PEM file with the key of the new root certificate.
     type: str
     default: ""
   swarm_rotate_timeout:
-    old_name: rotate_timeout
     description: Seconds to wait until all nodes have certificates signed by the new root.
     type: int
     default: 600
   swarm_rotate_role:
-    old_name: rotate_role
     description: Role whose join token is replaced.
     type: str
     choices: [both, manager, worker]
     default: both
   swarm_revoke:
-    old_name: revoke
     description: A leaked join token. Tokens are replaced only if it is still valid.
     type: str
     default: ""
 
   # services.yml
   swarm_services_networks:
-    old_name: services_networks
     description: Networks to declare, parameters of M(swarm.cluster.swarm_network).
     type: list
     elements: dict
     default: []
   swarm_services_secrets:
-    old_name: services_secrets
     description: Secrets to declare, parameters of M(swarm.cluster.swarm_secret).
     type: list
     elements: dict
     default: []
   swarm_services_configs:
-    old_name: services_configs
     description: Configs to declare, parameters of M(swarm.cluster.swarm_config).
     type: list
     elements: dict
     default: []
   swarm_services_stacks:
-    old_name: services_stacks
     description: Stacks to declare, parameters of M(swarm.cluster.swarm_stack).
     type: list
     elements: dict
     default: []
   swarm_services_declared:
-    old_name: services_declared
     description: Services to declare, parameters of M(swarm.cluster.swarm_service).
     type: list
     elements: dict
@@ -489,7 +448,6 @@ swarm_variables:
 
   # adopt.yml
   swarm_adopt_from:
-    old_name: adopt_from
     description: Inventory host that is a manager of the Docker Swarm to copy.
     type: str
     default: ""
@@ -515,48 +473,39 @@ swarm_variables:
     elements: str
     default: []
   swarm_adopt_apply:
-    old_name: adopt_apply
     description: Whether to copy the objects. Otherwise C(adopt.yml) only shows the plan.
     type: bool
     default: false
   swarm_adopt_secrets:
-    old_name: adopt_secrets
     description: Secret values by name, as strings or C(!!binary). The API does not return them, but an export file has them.
     type: dict
     default: {}
   swarm_adopt_services:
-    old_name: adopt_services
     description: Names of the services to copy. By default, all services are copied.
     type: list
     elements: str
   swarm_adopt_replicas:
-    old_name: adopt_replicas
     description: Initial number of tasks for replicated services. By default, they keep their current number. With 0, no service starts.
     type: int
   swarm_adopt_keep_subnets:
-    old_name: adopt_keep_subnets
     description: Whether networks keep their subnets.
     type: bool
     default: false
   swarm_adopt_socket:
-    old_name: adopt_socket
     description: Path of the engine's socket on the Docker Swarm manager.
     type: path
     default: /run/docker.sock
   swarm_adopt_timeout:
-    old_name: adopt_timeout
     description: Seconds to wait until the services run.
     type: int
     default: 300
 
   # netcheck.yml, reset.yml
   swarm_netcheck_timeout:
-    old_name: netcheck_timeout
     description: Seconds to wait for probes that do not arrive.
     type: int
     default: 15
   swarm_reset_confirm:
-    old_name: reset_confirm
     description: Must be C(true) to run C(reset.yml), which destroys the cluster.
     type: bool
     default: false

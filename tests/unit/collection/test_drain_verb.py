@@ -163,7 +163,9 @@ async def test_a_service_that_was_accepted_to_stop_does_not_fail_the_drain(user,
     await user.run("drain second --timeout 1 --accept service")
 
 
-@pytest.mark.parametrize(("flag", "variables"), [("", "drain_timeout: 1"), ("--timeout 1", "swarm_drain_timeout: 500")])
+@pytest.mark.parametrize(
+    ("flag", "variables"), [("", "swarm_drain_timeout: 1"), ("--timeout 1", "swarm_drain_timeout: 500")]
+)
 async def test_a_drain_fails_while_a_service_lacks_tasks_and_an_activation_does_not(user, module, flag, variables):
     await module("swarm_service", name="web", image="web", wait=False)
     text = await user.run(f"drain second {flag}", 1, variables)

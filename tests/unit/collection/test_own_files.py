@@ -8,7 +8,6 @@ from types import SimpleNamespace
 import pytest
 from ansible_collections.swarm.cluster.plugins.module_utils import contexts, own_files
 from ansible_collections.swarm.cluster.plugins.module_utils.agenthome import Home
-from ansible_collections.swarm.cluster.plugins.plugin_utils.variables import variable_findings
 
 from swarm_agent.identity.state import StateFolder
 from tests.unit.node.test_released_data import LEVELS, Release
@@ -88,9 +87,3 @@ def test_an_installation_names_all_that_is_in_its_way(
     places = {"home": str(tmp_path), "config": f"{tmp_path}/agent.toml", "settings": settings, "context": "swarm"}
     told = run_module("swarm_agent", {"archive": "swarm-agent-1.tar.gz", "unit": "[Unit]", **places}, True)
     assert told["refused"] and all(name in told["msg"] for name in ("/current", "images", "context swarm"))
-
-
-@pytest.mark.parametrize(("names", "warnings"), [(["agent_home"], 1), (["agent_home", "swarm_agent_home"], 0)])
-def test_an_old_name_that_takes_effect_is_named(names: list[str], warnings: int) -> None:
-    table = {"swarm_agent_home": {"old_name": "agent_home", "type": "str"}}
-    assert len(variable_findings(["a"], {"a": dict.fromkeys(names, "/srv/ci")}, table)["old_names"]) == warnings

@@ -36,11 +36,10 @@ def test_wrong_containers_and_wrong_elements_are_reported():
 SETTINGS = {
     "swarm_cluster_settings": {
         "type": "dict",
-        "old_name": "cluster_settings",
         "allowed_keys": ["autolock", "labels"],
         "keys_elsewhere": {"advertise_addr": "swarm_cluster_address"},
     },
-    "swarm_availability": {"type": "str", "choices": ["drain"], "old_name": "availability"},
+    "swarm_availability": {"type": "str", "choices": ["active", "drain"]},
 }
 
 
@@ -48,8 +47,8 @@ SETTINGS = {
     ("variables", "problem"),
     [
         ({"swarm_cluster_settings": {"label": {}}}, "swarm_cluster_settings has no key label (did you mean labels?)"),
-        ({"cluster_settings": {"x": 1}}, "cluster_settings has no key x (use autolock, labels)"),
-        ({"cluster_settings": {"advertise_addr": "eth0"}}, "swarm_cluster_address"),
+        ({"swarm_cluster_settings": {"x": 1}}, "swarm_cluster_settings has no key x (use autolock, labels)"),
+        ({"swarm_cluster_settings": {"advertise_addr": "eth0"}}, "swarm_cluster_address"),
         ({"swarm_cluster_settings": '{"autolock": true}'}, "dictionary"),
     ],
 )
@@ -58,8 +57,14 @@ def test_keys_that_no_role_would_use_are_refused(variables, problem):
     assert problem in found
 
 
-def test_old_names_that_may_belong_to_another_role_are_not_checked():
-    variables = {"availability": "high", "cluster_settings": {"shards": 3}, "swarm_cluster_settings": {}}
+@pytest.mark.parametrize(("old", "given"), [("cluster_settings", {"autolock": True}), ("availability", "active")])
+def test_a_former_name_is_refused_with_the_new_one(old, given):
+    [found] = variable_findings(["web1"], {"web1": {old: given}, "other": {old: given}}, SETTINGS)["problems"]
+    assert found.startswith(f"web1: {old} is now swarm_{old}:")
+
+
+def test_former_names_that_belong_to_another_role_are_accepted():
+    variables = {"availability": "high", "node": 22, "cluster_settings": {"shards": 3}, "swarm_cluster_settings": {}}
     assert variable_findings(["web1"], {"web1": variables}, SETTINGS)["problems"] == []
 
 

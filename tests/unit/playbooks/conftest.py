@@ -47,8 +47,15 @@ class Fleet:
 
     def calls(self, module: str) -> list[dict[str, Any]]:
         """Return the calls of a module, in order."""
+        return [call for call in self._read_calls() if call["module"] == module]
+
+    def list_modules(self) -> set[str]:
+        """Return the modules that were called."""
+        return {call["module"] for call in self._read_calls()}
+
+    def _read_calls(self) -> list[dict[str, Any]]:
         lines = (self.folder / "calls").read_text().splitlines() if (self.folder / "calls").exists() else []
-        return [call for call in map(json.loads, lines) if call["module"] == module]
+        return [json.loads(line) for line in lines]
 
     def play(self, playbook: str, *options: str, inventory: str | None = None) -> Run:
         """Run a playbook with the inventory of these hosts, or with `inventory`. An empty string omits -i."""

@@ -9,6 +9,7 @@ import sys
 
 import pytest
 import yaml
+from ansible_collections.swarm.cluster.plugins.plugin_utils.variables import FORMER_NAMES
 
 from tests.unit.playbooks.conftest import ROOT, Fleet
 
@@ -35,52 +36,46 @@ def drained(fleet: Fleet) -> tuple[str, str, int]:
     return call["name"], call["availability"], int(call["wait_timeout"])
 
 
-def test_old_names_work_and_the_new_name_wins(fleet: Fleet) -> None:
-    fleet.add("node1", member=True, inventory={"swarm_drain_timeout": 7})
-    done = fleet.play("playbooks/drain.yml", "-e", "node=node1 availability=pause drain_timeout=9")
-    assert done.code == 0, done.text
-    assert drained(fleet) == ("id-node1", "pause", 7)
+def test_each_former_name_has_a_new_one() -> None:
+    assert {f"swarm_{name}" for name in FORMER_NAMES} <= set(TABLE)
 
 
-def test_every_old_name_sets_its_variable(fleet: Fleet) -> None:
-    samples = {"str": "old", "path": "/old", "int": 7, "bool": True, "dict": {"x": "y"}}
-    special = {"swarm_engine_packages": {"debian": ["x"]}, "swarm_cluster_settings": {"heartbeat": "9s"}}
-    wanted = {}
-    for name, option in TABLE.items():
-        filled = {"list": [{"name": "x"} if option.get("elements") == "dict" else "x"]}
-        if "old_name" in option:
-            wanted[name] = special.get(name) or option.get("choices", [0, (samples | filled)[option["type"]]])[1]
-    wanted["swarm_agent_archive"] = "swarm-agent-0.tar.gz"  # the fleet sets the new name
-    fleet.add("node1", inventory={TABLE[name]["old_name"]: given for name, given in wanted.items()})
-    seen = {name: f"{{{{ {name} }}}}" for name in wanted}
-    done = fleet.play(own_playbook(fleet, roles=["swarm"], tasks=[{"swarm.cluster.swarm_ready": seen}]))
-    assert done.code == 0, done.text
-    [call] = fleet.calls("swarm_ready")
-    assert {name: str(found) for name, found in call["arguments"].items()} == {n: str(v) for n, v in wanted.items()}
+READERS = "site upgrade add_nodes adopt backup drain netcheck reboot recover remove_node replace_node reset restore"
+READERS += " rotate_ca rotate_tokens services"
 
 
-def test_a_mistake_in_the_value_of_an_old_name_is_not_replaced_by_the_default(fleet: Fleet) -> None:
-    fleet.add("node1", member=True, inventory={"drain_timeout": "{{ no_such_variable }}"})
-    done = fleet.play("playbooks/drain.yml", "-e", "node=node1")
-    assert done.code != 0 and re.search("no_such_variable|'drain_timeout'", done.text), done.text
-    assert not fleet.calls("swarm_node")
+@pytest.mark.parametrize("playbook", READERS.split())
+def test_a_former_name_on_any_host_ends_the_run_before_any_change(fleet: Fleet, playbook: str) -> None:
+    fleet.add("node1", member=True)
+    fleet.add("node2", "workers", member=True, inventory={"agent_home": "/srv/agent"})
+    done = fleet.play(f"playbooks/{playbook}.yml", "--limit", "node1", "-e", "swarm_node=node1")
+    assert done.code != 0 and "node2: agent_home is now swarm_agent_home" in done.text, done.text
+    assert fleet.list_modules() <= {"swarm_info"}
 
 
-@pytest.mark.parametrize("name", ["node", "swarm_node"])
-def test_a_node_can_be_named_with_an_inventory_of_the_plugin(fleet: Fleet, name: str) -> None:
+def test_a_former_name_among_the_variables_of_an_import_ends_the_run(fleet: Fleet) -> None:
+    fleet.add("node1")
+    imports = [{"import_playbook": "site.yml", "vars": {"certificates_state_dir": "/srv/keys"}}]
+    (fleet.folder / "project" / "own.yml").write_text(json.dumps(imports))
+    done = fleet.play("own.yml", "--tags", "agent")
+    assert done.code != 0 and "is now swarm_certificates_state_dir" in done.text, done.text
+    assert not fleet.list_modules()
+
+
+def test_a_node_can_be_named_with_an_inventory_of_the_plugin(fleet: Fleet) -> None:
     for host in ("node1", "node2"):
         fleet.add(host, member=True, inventory={"swarm_node": {"id": f"id-{host}", "hostname": host}})
-    done = fleet.play("playbooks/drain.yml", "-e", f"{name}=node2")
+    done = fleet.play("playbooks/drain.yml", "-e", "swarm_node=node2")
     assert done.code == 0, done.text
     assert drained(fleet) == ("id-node2", "drain", 300)
 
 
-def test_a_playbook_with_the_roles_and_variables_of_version_0_3_forms_a_cluster(fleet: Fleet) -> None:
+def test_a_playbook_of_the_roles_forms_a_cluster(fleet: Fleet) -> None:
     keys = fleet.folder / "keys"
-    fleet.add("node1", inventory={"agent_settings": {"log_level": "debug"}})
-    fleet.add("node2", "workers", inventory={"cluster_node_labels": {"disk": "ssd"}})
+    fleet.add("node1", inventory={"swarm_agent_settings": {"log_level": "debug"}})
+    fleet.add("node2", "workers", inventory={"swarm_cluster_node_labels": {"disk": "ssd"}})
     roles = ["preflight", "engine", "certificates", "agent", "cluster"]
-    done = fleet.play(own_playbook(fleet, roles=roles), "-e", f"certificates_state_dir={keys}")
+    done = fleet.play(own_playbook(fleet, roles=roles), "-e", f"swarm_certificates_state_dir={keys}")
     assert done.code == 0, done.text
     assert fleet.host("node2")["node"] and keys.stat().st_mode & 0o777 == 0o700
     assert [call["arguments"].get("labels") for call in fleet.calls("swarm_node")].count({"disk": "ssd"}) == 1
@@ -90,7 +85,7 @@ def test_a_playbook_with_the_roles_and_variables_of_version_0_3_forms_a_cluster(
 
 def test_the_tag_certificates_protects_the_folder_and_does_nothing_else(fleet: Fleet) -> None:
     keys = fleet.folder / "keys"
-    fleet.add("node1", inventory={"certificates_state_dir": str(keys)})
+    fleet.add("node1", inventory={"swarm_certificates_state_dir": str(keys)})
     done = fleet.play("site.yml", "--tags", "certificates")
     assert done.code == 0, done.text
     assert keys.stat().st_mode & 0o777 == 0o700 and not fleet.calls("swarm_agent")
@@ -100,7 +95,7 @@ def test_rotation_finds_the_root_in_the_working_directory(fleet: Fleet) -> None:
     fleet.add("node1", member=True)
     for name in ("root.pem", "root.key"):
         (fleet.folder / "project" / name).write_text(f"text of {name}")
-    done = fleet.play("playbooks/rotate_ca.yml", "-e", "rotate_cert=root.pem rotate_key=root.key")
+    done = fleet.play("playbooks/rotate_ca.yml", "-e", "swarm_rotate_cert=root.pem swarm_rotate_key=root.key")
     assert done.code == 0, done.text
     [call] = [call["arguments"] for call in fleet.calls("swarm_cluster")]
     assert (call["signing_ca_cert"], call["signing_ca_key"]) == ("text of root.pem", "text of root.key")

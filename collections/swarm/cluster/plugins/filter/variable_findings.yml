@@ -1,12 +1,12 @@
 ---
 DOCUMENTATION:
   name: variable_findings
-  short_description: Find host variables with invalid values or old names
+  short_description: Find host variables with invalid values or former names
   version_added: 0.5.0
   author: swarm.cluster contributors (@swarm-cluster)
   description:
     - Compares the variables that an inventory sets with a table of their types.
-  positional: hostvars, table
+  positional: hostvars, table, in_scope
   options:
     _input:
       description: Names of hosts.
@@ -21,13 +21,17 @@ DOCUMENTATION:
       description: The variables and their types, in the format of a module argument spec.
       type: dict
       required: true
+    in_scope:
+      description: The names of all variables that the task sees on the first host, including those of the play.
+      type: list
+      elements: str
+      default: []
 EXAMPLES: |
   findings: "{{ ansible_play_hosts | swarm.cluster.variable_findings(hostvars, swarm_variables) }}"
 
 RETURN:
   _value:
     description:
-      - C(problems) has a message for each invalid value or key, and C(misspelt) for each name that is almost a variable.
-      - C(renamed) lists the old names that are set.
-      - C(old_names) has a warning for each of those that takes effect and has more than one word.
+      - C(problems) has a message for each invalid value or key, and for each former name that must be renamed.
+      - C(misspelt) has one for each name that is almost a variable.
     type: dict

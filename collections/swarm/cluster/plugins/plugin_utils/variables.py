@@ -9,8 +9,9 @@ Reading a host's variables is much faster than running a task on the host.
 from __future__ import annotations
 
 import os
-from collections.abc import Mapping
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from difflib import get_close_matches
+from typing import Any
 
 from ansible.errors import AnsibleError
 from ansible.module_utils.common.arg_spec import ArgumentSpecValidator
@@ -21,6 +22,17 @@ from ansible_collections.swarm.cluster.plugins.plugin_utils.typed_values import 
 PREFIX = "swarm_"
 PROTECTIONS = ("swarm_cluster_encryption", "swarm_default_backups", "swarm_offsite")
 """Nobody notices that one of these has had no effect until it is too late, so their misspelling stops the run."""
+FORMER_NAMES = (
+    "engine_packages", "engine_version", "engine_daemon_options", "engine_context", "agent_home", "agent_settings",
+    "agent_archive", "certificates_root_cert", "certificates_root_key", "certificates_expiry", "certificates_state_dir",
+    "cluster_address", "cluster_node_labels", "cluster_node_availability", "cluster_settings", "cluster_address_pools",
+    "cluster_subnet_size", "preflight_accept", "availability", "upgrade_drain", "upgrade_engine_version",
+    "upgrade_engine_packages", "upgrade_ignore_services", "backup_key_file", "backup_file", "restore_host",
+    "restore_advertise_addr", "rotate_cert", "rotate_key", "rotate_role", "services_networks", "services_secrets",
+    "services_configs", "services_stacks", "services_declared", "adopt_from", "adopt_apply", "adopt_secrets",
+    "adopt_services", "adopt_replicas", "adopt_keep_subnets", "adopt_socket", "reset_confirm",
+)  # fmt: skip
+"""These had no prefix once. To ignore one would select another folder, cluster or setting, so it stops the run."""
 
 
 def value(variables, name, default=None):
@@ -39,13 +51,6 @@ def outline(found):
     if isinstance(found, list):
         return [outline(item) for item in found]
     return {} if isinstance(found, dict) else found
-
-
-def name_in_use(variables, name, option):
-    """The name under which a host sets a variable: its old name if only that is set."""
-    old = option.get("old_name", "")
-    # A single word, such as `node`, may belong to another role. The task that uses it checks it.
-    return old if name not in variables and "_" in old and old in variables else name
 
 
 def key_problems(name, found, option):
@@ -78,17 +83,16 @@ def label_problems(labels: object) -> list[str]:
 
 def host_problems(variables, table):
     """One sentence for each problem in a host's variables."""
-    options = {name_in_use(variables, name, option): option for name, option in table.items()}
-    given = {name: found for name in options if (found := value(variables, name)) is not None}
+    given = {name: found for name in table if (found := value(variables, name)) is not None}
     if isinstance(given.get("swarm_node"), Mapping):  # the inventory plugin's description of the host
         del given["swarm_node"]
-    spec = {name: {key: options[name][key] for key in ("type", "elements", "choices") if key in options[name]}
+    spec = {name: {key: table[name][key] for key in ("type", "elements", "choices") if key in table[name]}
             for name in given}  # fmt: skip
     outlines = {name: outline(found) for name, found in given.items()}
     return [
         *ArgumentSpecValidator(spec).validate(outlines).error_messages,
-        *(problem for name, found in given.items() for problem in key_problems(name, found, options[name])),
-        *label_problems(setting(variables, "swarm_cluster_node_labels", {})),
+        *(problem for name, found in given.items() for problem in key_problems(name, found, table[name])),
+        *label_problems(value(variables, "swarm_cluster_node_labels", {})),
     ]
 
 
@@ -116,48 +120,55 @@ def misspellings(names, table):
     ]
 
 
-def describe_old_names(variables, table):
-    """One sentence for each old name that takes effect on a host. It may be meant for another role."""
-    in_use = {name: name_in_use(variables, name, option) for name, option in table.items()}
-    return [
-        f"{old} takes effect as the old name of {name}. Rename it, or if it belongs to another role, set {name} too"
-        for name, old in in_use.items()
-        if old != name
-    ]
+def find_former_names(
+    hosts: Sequence[str], hostvars: Mapping[str, Any], table: Mapping[str, Any], in_scope: Collection[str]
+) -> Iterator[tuple[str, str]]:
+    """Yield (host, sentence) for each former name that a host of the run or the cluster has without the new one.
+
+    `in_scope` has the names that the task sees on the first host. They include the play's, which `hostvars` lacks.
+    """
+    first = hostvars[hosts[0]]
+    of_play = {name for name in FORMER_NAMES if name in in_scope and name not in first}
+    groups = first.get("groups", {})
+    for host in dict.fromkeys([*hosts, *groups.get("managers", ()), *groups.get("workers", ())]):
+        variables = hostvars[host]
+        given = set(variables) | of_play
+        for old in FORMER_NAMES:
+            new = PREFIX + old
+            if old not in given or new in given:
+                continue
+            if old == "availability" and value(variables, old) not in table[new]["choices"]:
+                continue  # a common word, so only its value tells that it is ours
+            yield (
+                host,
+                f"{old} is now {new}: rename it, or if it belongs to another role, also set {new} in the inventory",
+            )
 
 
-def variable_findings(hosts, hostvars, table):
-    """Validate these hosts' variables. Returns sentences in "problems" and "misspelt", and old names in "renamed"."""
-    problems, names, old_names = {}, set(), set()
+def variable_findings(hosts, hostvars, table, in_scope=()):
+    """Validate these hosts' variables. Returns sentences in "problems" and "misspelt"."""
+    problems, names = {}, set()
     for host in hosts:
         variables = hostvars[host]
         names.update(variables)
-        old_names.update(describe_old_names(variables, table))
         for problem in host_problems(variables, table):
             problems.setdefault(problem, []).append(host)
-    for host, problem in address_problems(hosts, hostvars):
+    for host, problem in (*address_problems(hosts, hostvars), *find_former_names(hosts, hostvars, table, in_scope)):
         problems.setdefault(problem, []).append(host)
     unset = [name for name in PROTECTIONS if name in table and name not in names]
     lost_protections = misspellings(names - table.keys(), unset)
     return {
         "problems": [f"{', '.join(affected)}: {problem}" for problem, affected in problems.items()] + lost_protections,
         "misspelt": misspellings(names, table),
-        "old_names": sorted(old_names),
-        "renamed": sorted(names & {option.get("old_name") for option in table.values()}),
     }
-
-
-def setting(variables, name, default):
-    """A variable of one host, by its name or else its old name. `hostvars` does not apply the role's defaults."""
-    return value(variables, name if name in variables else name.removeprefix(PREFIX), default)
 
 
 def node_settings(hosts, hostvars):
     """Return each host's node settings: {name: {"availability": …, "labels": …, "router": …}}."""
     return {
         host: {
-            "availability": setting(hostvars[host], "swarm_cluster_node_availability", ""),
-            "labels": setting(hostvars[host], "swarm_cluster_node_labels", {}),
+            "availability": value(hostvars[host], "swarm_cluster_node_availability", ""),
+            "labels": value(hostvars[host], "swarm_cluster_node_labels", {}),
             "router": boolean(value(hostvars[host], "swarm_router", False), strict=False),
         }
         for host in hosts

@@ -91,7 +91,6 @@ def reach(settings):
             "ansible_host": "127.0.0.1",
             "ansible_port": settings.ssh_port(name),
             "swarm_cluster_address": settings.address(name),
-            "cluster_address": settings.address(name),  # the old name of the same variable
         }
         for name in settings.names
     }

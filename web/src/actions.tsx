@@ -52,8 +52,6 @@ export const restart = (service: Service): Action => ({
   ...force(service),
 });
 
-const LEVEL_OF_RUNS = 6;
-
 /** Unlike a forced update, it leaves the spec and its previous version alone. */
 const startRun = (service: Service): Pick<Action, "text" | "command" | "run"> => ({
   text: "The job starts once more, unless a run is still active.",
@@ -61,11 +59,11 @@ const startRun = (service: Service): Pick<Action, "text" | "command" | "run"> =>
   run: () => post(`/api/swarm-agent/v1/jobs/${service.id}/runs`),
 });
 
-export const runJob = (service: Service, level = 0): Action => ({
+export const runJob = (service: Service): Action => ({
   title: `Run ${service.name} now`,
   text: "The job starts once more. A run that is not done is replaced.",
   button: "Run now",
-  ...(service.stack && level >= LEVEL_OF_RUNS ? startRun(service) : force(service)),
+  ...(service.stack ? startRun(service) : force(service)),
 });
 
 export const deployment = (service: Service, word: "pause" | "continue"): Action => ({

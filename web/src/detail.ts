@@ -11,11 +11,11 @@ export interface ServiceDetail {
   reach: string[];
   compose: string;
   why: string[];
-  data_warnings?: string[];
-  /** An agent before release 0.8 sends none of these three. The lists begin with the newest. */
-  timeline?: TimelineEntry[];
-  runs?: Run[];
-  next_run?: string;
+  data_warnings: string[];
+  /** The lists begin with the newest. */
+  timeline: TimelineEntry[];
+  runs: Run[];
+  next_run: string;
 }
 
 export interface TimelineEntry {
@@ -47,7 +47,7 @@ export interface HostDetail {
   certificate_expires: string;
   hears: { node: string; state: string; heard: number }[];
   labels: Record<string, string>;
-  data_warnings?: string[];
+  data_warnings: string[];
   samples: { tasks: Record<string, { cpu: Samples; memory: Samples }> } | null;
 }
 

@@ -15,7 +15,7 @@ export interface Summary {
   state: Level;
   text: string;
   problems: Problem[];
-  level?: number;
+  level: number;
 }
 
 export interface Host {
@@ -58,7 +58,7 @@ export interface Service {
   ports: Port[];
   updated: string;
   update: { state: string; message: string } | null;
-  schedule?: string;
+  schedule: string;
 }
 
 export interface Task {
@@ -72,7 +72,7 @@ export interface Task {
   error: string;
   container: string;
   /** Why it has ended, unless `error` says all. */
-  end?: string;
+  end: string;
 }
 
 export interface Volume {
@@ -85,9 +85,8 @@ export interface Volume {
   notes: string[];
   move: { node: string; step: string; done: number; total: number } | null;
   backup: { state: "none" | "ok" | "running" | "failed" | "overdue"; last: string };
-  /** An agent before release 0.7 sends neither of these two. */
-  proof?: { state: string; last: string; verdict: string; text: string; seconds: number };
-  offsite?: { state: string; last: string; reason: string };
+  proof: { state: string; last: string; verdict: string; text: string; seconds: number };
+  offsite: { state: string; last: string; reason: string };
 }
 
 export interface Route {
@@ -177,10 +176,6 @@ export function begin(overview: Overview, clock: number, old?: Cluster): Cluster
   const tasks = Object.values(overview.tasks);
   return {
     ...overview,
-    volumes: overview.volumes ?? {}, // an older agent sends none of these
-    routes: overview.routes ?? {},
-    deployments: overview.deployments ?? {},
-    previews: overview.previews ?? [],
     ofNode: regroup(new Map(), tasks, "node"),
     ofService: regroup(new Map(), tasks, "service"),
     skew: clock - Date.parse(overview.now),

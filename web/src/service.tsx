@@ -49,7 +49,7 @@ export function ServicePage({ cluster, now, act, service }: Props) {
             {service.mode === "replicated" && <Button onClick={() => act(scale(service))}>Scale</Button>}
             <Button onClick={() => act(updateImage(service))}>Update image</Button>
             {detail?.can_roll_back && !isUnderWay(service) && <Button onClick={() => act(rollBack(service))}>Roll back</Button>}
-            <Button onClick={() => act(job ? runJob(service, cluster.summary.level) : restart(service))}>{job ? "Run now" : "Restart"}</Button>
+            <Button onClick={() => act(job ? runJob(service) : restart(service))}>{job ? "Run now" : "Restart"}</Button>
           </div>
         )}
       </header>

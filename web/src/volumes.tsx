@@ -129,7 +129,6 @@ function LastBackup({ backup: { state, last }, now }: { backup: Volume["backup"]
 }
 
 function Proven({ proof, now }: { proof: Volume["proof"]; now: number }) {
-  if (!proof) return <span class="of">unknown</span>;
   const { state, last, verdict, text, seconds } = proof;
   const wrong = state === "failed" || state === "overdue";
   return (
@@ -146,7 +145,6 @@ function Proven({ proof, now }: { proof: Volume["proof"]; now: number }) {
 }
 
 function Offsite({ offsite, now }: { offsite: Volume["offsite"]; now: number }) {
-  if (!offsite) return <span class="of">unknown</span>;
   const { state, last, reason } = offsite;
   const wrong = ["failed", "late", "paused"].includes(state);
   return (

@@ -11,8 +11,7 @@ import pytest
 from msgspec.structs import replace
 from playwright.sync_api import expect
 
-from swarm_agent.model import levels
-from swarm_agent.model.objects import ContainerStatus, Fault, FeatureLevel, Node, ObservedEnd, Task
+from swarm_agent.model.objects import ContainerStatus, Fault, Node, ObservedEnd, Task
 from swarm_agent.model.requests import InitRequest
 from swarm_agent.model.service.ends import EndCause, EndFacts, EndRecord, EndSubject
 from swarm_agent.model.stack.deployments import Deployment, DeploymentResult
@@ -58,15 +57,7 @@ def ended(service, task_id, hours_ago, facts, **fields):
     return EndRecord(id=task_id, facts=facts, slot=1, **names, **times, **fields)
 
 
-def set_level(tx, level):
-    if old := tx.get(FeatureLevel, FeatureLevel.ID):
-        tx.update(replace(old, level=level))
-    else:
-        tx.create(FeatureLevel(id=FeatureLevel.ID, level=level))
-
-
 def fill(tx):
-    set_level(tx, levels.V0_8)
     node, volume = tx.get(Node, NODE_ID), f"{NAME}_postgresql_data"
     tx.update(replace(node, spec=replace(node.spec, labels={"proxy": f"http://ana:{PASSWORD}@proxy.test"})))
     _, task = portal.running(WORKER.removeprefix(f"{NAME}_"), NODE_ID)
@@ -270,20 +261,6 @@ async def test_the_page_says_what_it_cannot_know(door):
         expect(page.locator(".task-state")).to_have_text("given up")
 
     await door.store.update(damage)
-    await browse(door, look)
-
-
-async def test_an_older_cluster_refuses_the_search_and_has_the_live_log(door):
-    def look(page):
-        line = b"1970-01-01T00:00:01.000000000Z task=any alive\n"
-        frame = b"\1\0\0\0" + len(line).to_bytes(4) + line
-        page.route(re.compile("/services/.*/logs.*tail="), lambda route: route.fulfill(body=frame))
-        show(page, f"services/{WORKER}")
-        expect(page.get_by_role("log")).to_contain_text("alive")
-        page.get_by_role("link", name="Search past logs").click()
-        expect(page.get_by_role("alert")).to_contain_text("needs feature level 6")
-
-    await door.store.update(lambda tx: set_level(tx, levels.V0_8 - 1))
     await browse(door, look)
 
 

@@ -113,7 +113,7 @@ def test_tailscale_wg_quick_and_the_cluster_leave_each_others_packets_alone(bala
 def test_connections_survive_the_upgrade_of_each_host_in_turn(balancer: str, stack: ExitStack) -> None:
     bed = stack.enter_context(Bed(balancer=balancer, first=FIRST, tree=previous_release()))
     deploy(bed)
-    assert "1073:" in bed.hosts[0].run("ip rule")
+    assert "SWARM-UPGRADE" in bed.hosts[0].run("iptables-save")
     guards = bed.hosts[1].run("iptables -t raw -S PREROUTING")
     ends = [(bed.client, host.address, "8080") for host in bed.hosts] + [(bed.prefix + "d1", VIP, "80")]
     held = [start(stack, namespace, HELD, address, port) for namespace, address, port in ends]
@@ -122,7 +122,7 @@ def test_connections_survive_the_upgrade_of_each_host_in_turn(balancer: str, sta
     for host in (bed.hosts[0], bed.hosts[1], bed.hosts[2]):
         bed.restart_agent(host)
         bed.update()
-        assert "1073:" not in host.run("ip rule") and "SWARM-UNMARK" not in host.run("iptables-save")
+        assert "SWARM-UPGRADE" not in host.run("iptables-save")
         assert [say(link, host.name) for link in held] == [host.name] * len(held)
         if host is not bed.hosts[2]:  # a new entry host with an old task host, and the reverse
             assert_reachable(bed)

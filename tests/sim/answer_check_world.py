@@ -139,9 +139,9 @@ class Site:
         self.visits, self.waits = [], 0
         self.probes = Counter()
 
-    async def create(self, config=ROLLING, replicas=2, labels=LABELS, level=levels.CURRENT, **fields):
+    async def create(self, config=ROLLING, replicas=2, labels=LABELS, **fields):
         def prepare(tx):
-            tx.create(FeatureLevel(id=FeatureLevel.ID, level=level))
+            tx.create(FeatureLevel(id=FeatureLevel.ID, level=levels.CURRENT))
             tx.create(Issuers(id=Issuers.ID))
             tx.create(Network(id="ingress", spec=NetworkSpec(name="ingress", ingress=True)))
             for router in self.routers:

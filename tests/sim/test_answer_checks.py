@@ -4,11 +4,9 @@ import asyncio
 import itertools
 
 import pytest
-from msgspec.structs import astuple, replace
 
 from swarm_agent.manager.control.services import pause_update
-from swarm_agent.model import levels
-from swarm_agent.model.routing.answer_checks import NO_ANSWER, AnswerFindings, AnswerReport, ProbeReply, Tally, check_id
+from swarm_agent.model.routing.answer_checks import NO_ANSWER, AnswerFindings, AnswerReport, Tally, check_id
 from swarm_agent.model.service.depends_on import STACK
 from swarm_agent.model.specs import Global, Placement, Replicated, ServiceMode
 from swarm_agent.model.stack.previews import Preview
@@ -261,11 +259,10 @@ async def test_an_update_that_is_to_continue_only_records_the_failure(site, conf
         ({"labels": LABELS | {"swarm.http.path": "/api", "swarm.http.routes.b.path": "/b"}}, {"/api", "/b"}),
         ({"labels": LABELS | {"swarm.http.path": "/api", "swarm.http.strip_path": "true"}}, {"/"}),
         ({"labels": LABELS | {"swarm.http.protocol": "grpc"}}, set()),
-        ({"level": levels.V0_7}, set()),
     ],
 )
 @with_site
-async def test_labels_and_the_level_decide_what_is_probed(site, settings, probed):
+async def test_labels_decide_what_is_probed(site, settings, probed):
     await site.create(**settings)
     assert await site.deploy("v2", broken) == ("rollback_completed" if probed else "completed")
     assert set(site.probes) == probed
@@ -449,27 +446,6 @@ async def test_a_named_path_is_the_way_out_of_a_false_alarm(site):
     site.versions["v2"] = lambda path: 200 if path == "/up" else 500
     await site.change("v2", labels=LABELS | {CHECK: "/up"})
     assert await site.settle() == "completed"
-
-
-@in_each_order
-@with_site
-async def test_the_reports_of_level_6_routers_suffice(site, config):
-    def strip(replies):
-        return [ProbeReply(*astuple(reply)[:6]) for reply in replies]
-
-    def add_as_level_6(node_id, report, add=site.w.reports.add):
-        findings = {}
-        for id_, found in report.findings.items():
-            replies = {task_id: strip(of_task) for task_id, of_task in found.replies.items()}
-            findings[id_] = replace(found, replies=replies, old_replies=strip(found.old_replies), counted=False)
-        add(node_id, AnswerReport(findings=findings))
-
-    site.w.reports.add = add_as_level_6
-    await site.create(config, level=levels.V0_8)
-    began = now()
-    assert await site.deploy("v2") == "completed"
-    assert now() - began < 8 and not site.check.doubtful
-    assert await site.deploy("v3", broken) == "rollback_completed"
 
 
 @with_site

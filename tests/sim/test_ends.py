@@ -5,14 +5,12 @@ import functools
 
 import pytest
 
-from swarm_agent.manager.control import levels
 from swarm_agent.manager.ends.records import forget_stack
 from swarm_agent.manager.ends.retention import sort_records
 from swarm_agent.manager.ends.timeline import build_timeline
 from swarm_agent.manager.job_runs import list_runs, start_run
 from swarm_agent.manager.log_purges import order_purge
 from swarm_agent.model.errors import Conflict
-from swarm_agent.model.levels import V0_8
 from swarm_agent.model.service.depends_on import STACK
 from swarm_agent.model.service.ends import EndRecord
 from swarm_agent.model.specs import GlobalJob, Placement, ReplicatedJob, RestartPolicy, ServiceMode
@@ -25,12 +23,11 @@ NEVER = RestartPolicy(condition="none")
 SINGLE = ServiceMode(replicated_job=ReplicatedJob(max_concurrent=1, total_completions=1))
 
 
-def simulate(story, level=V0_8, **options):
+def simulate(story, **options):
     """Turn a story that takes a world into a test."""
 
     async def main():
         async with world(**options) as w:
-            await w.store.update(lambda tx: levels.raise_to(tx, level))
             await story(w)
 
     def test():
@@ -114,14 +111,6 @@ async def test_many_tasks_share_one_small_record(w):
     await settle(w.remove(web))
     assert count_causes(w) == [("removal", 450)] and not w.tasks(web) and len(written) <= 450
     assert max(len(w.store.encoded(it.new)) for it in written) < 600
-
-
-@functools.partial(simulate, level=V0_8 - 1)
-async def test_nothing_is_written_below_the_level(w):
-    await create_job(w, "crash")
-    web = await settle(w.create())
-    await settle(w.force(web))
-    assert count_causes(w) == [] and not any(it.stop_cause or it.is_recorded for it in w.tasks(web))
 
 
 @simulate

@@ -8,7 +8,6 @@ from msgspec.structs import replace
 from swarm_agent.manager.control.services import with_new_spec
 from swarm_agent.manager.orchestrator.former_routes import keep_former_routes
 from swarm_agent.manager.routes.table import FEED, route_table
-from swarm_agent.model import levels
 from swarm_agent.model.objects import Service
 from swarm_agent.model.specs import ContainerSpec
 
@@ -130,16 +129,15 @@ async def test_a_dropped_route_serves_until_the_new_version_runs(site):
 
 
 @pytest.mark.parametrize(
-    ("before", "after", "level"),
+    ("before", "after"),
     [
-        (LABELS, LABELS | GUARD, levels.V0_9),
-        (LABELS | GUARD, LABELS, levels.V0_8),
-        ({"swarm.http.host": "shop.test"} | GUARD, {"swarm.http.host": "shop.test"}, levels.V0_9),
+        (LABELS, LABELS | GUARD),
+        ({"swarm.http.host": "shop.test"} | GUARD, {"swarm.http.host": "shop.test"}),
     ],
-    ids=["an added guard", "older agents", "a plain service"],
+    ids=["an added guard", "a plain service"],
 )
 @with_site
-async def test_some_labels_apply_to_the_old_tasks(site, before, after, level):
-    observer = await Observer(site).start(labels=before, level=level)
+async def test_some_labels_apply_to_the_old_tasks(site, before, after):
+    observer = await Observer(site).start(labels=before)
     await observer.update("v2", after)
     assert observer.seen == {("v1", "shop.test", False), ("v1", "shop.test", True)}

@@ -4,8 +4,7 @@ import asyncio
 
 import pytest
 
-from swarm_agent.model import levels
-from swarm_agent.model.errors import Conflict, FailedPrecondition
+from swarm_agent.model.errors import Conflict
 from swarm_agent.model.routing.answer_checks import NO_ANSWER
 from swarm_agent.model.specs import Replicated, ServiceMode
 from swarm_agent.router.probes import ProbeAnswer
@@ -189,13 +188,6 @@ async def test_the_probes_end_when_the_client_is_gone(site):
     await site.w.until(lambda: not site.routers[0].report.findings, 125)
     assert (await site.poll()).state == "passed"
     await site.site_checks.stop()
-
-
-@with_site
-async def test_the_check_needs_level_7(site):
-    await site.create(level=levels.V0_8)
-    with pytest.raises(FailedPrecondition):
-        await site.begin()
 
 
 @pytest.mark.parametrize("guard", [{"swarm.http.forward_auth": "http://logn:80/"}, {"swarm.http.basic_auth": "usrs"}])

@@ -14,6 +14,7 @@ from swarm_agent.model.service.depends_on import STACK
 from swarm_agent.model.specs import Driver, Global, Mount, ServiceMode, VolumeOptions
 from swarm_agent.model.volume.volume_labels import LABEL
 from swarm_agent.model.volume.volumes import Volume
+from swarm_client.rules.levels import OLDEST
 
 from .test_volume_rule import simulated
 from .volume_world import simulate, spec_of
@@ -163,7 +164,7 @@ async def test_several_writers_are_refused_before_the_volume_has_an_owner(world)
 @pytest.mark.parametrize(("volume", "replicas"), [("data", 1), ("d{{.Task.Slot}}", 3)])
 def test_an_upgrade_protects_a_running_service_without_touching_it(volume, replicas):
     async def scenario(world):
-        await set_level(world, levels.V0_10)
+        await set_level(world, OLDEST)
         host = await world.start("db", volume, label="", replicas=replicas)
         spec, before = world.view.by_name(Service, "db").spec, list_containers(world)
         assert not world.view.all(Volume)
@@ -183,7 +184,7 @@ def test_an_upgrade_protects_a_running_service_without_touching_it(volume, repli
 
 @simulated
 async def test_an_upgrade_adopts_the_data_in_use_and_leaves_other_copies(world):
-    await set_level(world, levels.V0_10)
+    await set_level(world, OLDEST)
     host = await world.start("db", "data", label="")
     other = world.others(host)[0]
     other.disk.data["data"] = 99
@@ -198,7 +199,7 @@ async def test_an_upgrade_adopts_the_data_in_use_and_leaves_other_copies(world):
 @simulated
 async def test_an_upgrade_stops_no_task_on_a_namesake_volume(world):
     world.unchecked.add("data")
-    await set_level(world, levels.V0_10)
+    await set_level(world, OLDEST)
     for number in (1, 2):
         await world.start(f"member{number}", "data", label="", on=[f"node.hostname==host{number}"])
     before = list_containers(world)

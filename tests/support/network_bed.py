@@ -30,11 +30,12 @@ from swarm_agent.model.specs import Driver, IPAMConfig, IPAMOptions, NetworkSpec
 from swarm_agent.network.kernel import wireguard
 from swarm_agent.network.plan.names import WIREGUARD_LINK, bridge_name
 from swarm_agent.network.plan.tables import VNI_OPTION, NetworkTables, own_peer_rows
+from tests.releases.starts import LAST
 from tests.support.waiting import PATIENCE
 
 HERE = Path(__file__).parent
 ROOT = HERE.parent.parent
-PREVIOUS, OLD_HOST = "9ae54e9f", "tests/lab/network_host.py"  # the commit of release 0.4, and its network_host.py
+OLD_HOST = "tests/support/network_host.py"  # in the last release
 SAMPLE = 60  # this many random choices miss one of three tasks less than once in a billion runs
 
 OWN_SOCKETS = 'mkdir -p /run/wireguard; mount --bind "$0" /run/wireguard; exec "$@"'
@@ -149,13 +150,12 @@ def lacks_wireguard() -> str:
 
 def previous_release() -> Path:
     """The sources of the previous release's agent, from the history."""
-    tree = ROOT / ".cache" / f"network-{PREVIOUS}"
+    tree = ROOT / ".cache" / f"network-{LAST}"
     if not tree.exists():
         tree.parent.mkdir(exist_ok=True)
         made = tempfile.mkdtemp(dir=tree.parent)
-        archive = subprocess.run(
-            ["git", "archive", PREVIOUS, "agent", OLD_HOST], cwd=ROOT, capture_output=True, check=True
-        )
+        command = ["git", "archive", LAST, "agent", "client", "collections", OLD_HOST]
+        archive = subprocess.run(command, cwd=ROOT, capture_output=True, check=True)
         subprocess.run(["tar", "-x", "-C", made], input=archive.stdout, check=True)
         os.rename(made, tree)
     return tree
@@ -347,7 +347,7 @@ class Bed:
             stdout=subprocess.PIPE,
             text=True,
             env={
-                "PYTHONPATH": f"{self.tree or ROOT}/agent:{ROOT}/client",
+                "PYTHONPATH": f"{self.tree or ROOT}/agent:{self.tree or ROOT}/client",
                 "DBUS_SYSTEM_BUS_ADDRESS": f"unix:path={self.folder}/{name}.bus",
                 "PATH": "/usr/sbin:/usr/bin:/sbin:/bin",
                 "PATIENCE": str(PATIENCE),

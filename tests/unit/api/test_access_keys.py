@@ -15,8 +15,6 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric import ed25519, rsa
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, PublicFormat
 
-from swarm_agent.manager.control import levels
-from swarm_agent.model.levels import V0_6, V0_7
 from swarm_agent.model.stack.access import AccessKey, ManagerLogin
 from swarm_agent.model.times import SECOND, parse_rfc3339
 from swarm_agent.node import authorized_keys, ssh_login
@@ -46,7 +44,6 @@ PRIVATE = ed25519.Ed25519PrivateKey.generate().private_bytes(Encoding.PEM, Priva
 @pytest.fixture
 async def manager(swarm: Door, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Door]:
     """A manager that keeps its file, and whose sshd has no objection."""
-    await swarm.store.update(lambda tx: levels.raise_to(tx, V0_7))
     swarm.node.engines[NODE_ID] = swarm.path
     monkeypatch.setattr(authorized_keys, "FILE", tmp_path / "authorized_keys")
     monkeypatch.setattr(authorized_keys, "PERIOD", 0.05)
@@ -162,13 +159,6 @@ async def test_privileges_that_amount_to_root_are_named(manager: Door) -> None:
     first, second = (line for line in printed.splitlines() if line.startswith("warning"))
     assert "capability=SYS_ADMIN" in first and "shop_proxy" in second and "bind=/run/docker.sock" in second
     assert "warning" not in await access(manager, "add viewer --key other.pub --role view --stack shop")
-
-
-async def test_keys_need_the_feature_level(swarm: Door) -> None:
-    await swarm.store.update(lambda tx: levels.raise_to(tx, V0_6))
-    body = {"Name": "ci", "PublicKey": KEY, "Grant": {"Stacks": ["shop"]}}
-    status, answer = await swarm.call("POST", KEYS, body)
-    assert status >= 400 and "an access key" in answer["message"]
 
 
 async def test_the_file_follows_the_role_of_the_host(manager: Door) -> None:

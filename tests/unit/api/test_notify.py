@@ -12,8 +12,6 @@ from aiohttp import web
 from aiohttp.test_utils import RawTestServer
 from aiosmtpd.smtp import AuthResult
 
-from swarm_agent.manager.control import levels
-from swarm_agent.model.levels import V0_6
 from swarm_agent.model.notification.notify_settings import read_addresses
 from swarm_agent.model.objects import Secret
 from swarm_agent.status.notifications.messages import Notification
@@ -28,7 +26,6 @@ from .test_swarmctl_door import ctl
 @pytest.fixture
 async def declare(swarm, tmp_path, monkeypatch):
     monkeypatch.setattr("swarm_agent.node.introspection.Introspection._view", lambda _: swarm.store.view())
-    await swarm.store.update(lambda tx: levels.raise_to(tx, V0_6))
 
     async def declare(text, *options):
         (tmp_path / "addresses").write_text(text)

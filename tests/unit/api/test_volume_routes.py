@@ -6,8 +6,6 @@ import re
 
 import pytest
 
-from swarm_agent.manager.control import levels
-from swarm_agent.model.levels import V0_5
 from swarm_agent.model.objects import Node, NodeDescription, NodeStatus
 from swarm_agent.model.volume.volume_messages import Found, Marker, MarkerState, VolumeReport
 from swarm_agent.model.volume.volumes import HostVolumes, Volume, VolumeState
@@ -28,7 +26,6 @@ async def cluster(swarm):
     """Volume db on host a; host b has a plain volume of that name."""
 
     def write(tx):
-        levels.raise_to(tx, V0_5)
         for name, marker in (("a", Marker("v", 1, MarkerState.OPEN)), ("b", None)):
             tx.create(Node(id=name, description=NodeDescription(hostname=name), status=NodeStatus(state="ready")))
             tx.create(HostVolumes(id=name, report=VolumeReport(volumes=[Found("db", marker=marker, size=5)])))
@@ -94,8 +91,3 @@ async def test_the_settings_give_new_services_the_label_except_on_nfs(cluster):
     assert await settings() == ["default: managed", "keep-old: 2d"]
     assert await settings("--default local") == ["default: local", "keep-old: 2d"]
     assert await label_of(service("two", "second")) is None
-
-
-async def test_the_label_needs_the_feature_level(swarm):
-    _, refusal = await swarm.call("POST", "/services/create", service("pg", "db", **{"swarm.volumes": "managed"}))
-    assert re.search(r"managed volume .*level 3", refusal["message"])

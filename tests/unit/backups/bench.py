@@ -11,7 +11,6 @@ from swarm_agent.api.message import Request
 from swarm_agent.manager.backups.health import assess_backups
 from swarm_agent.manager.backups.loop import BackupLoop
 from swarm_agent.manager.backups.orders import build_orders
-from swarm_agent.manager.control import levels
 from swarm_agent.manager.feeds import HostReports
 from swarm_agent.manager.volumes import records
 from swarm_agent.model.backup.backup_messages import BackupReport, JobProgress, PartResult
@@ -20,6 +19,7 @@ from swarm_agent.model.objects import AgentDescription, Cluster, Node, NodeDescr
 from swarm_agent.model.specs import NodeSpec
 from swarm_agent.model.times import SECOND, parse_rfc3339, rfc3339
 from swarm_agent.model.volume.volumes import Volume, VolumeState
+from swarm_client.rules.levels import OLDEST
 from tests.memory_store import memory_store
 from tests.unit.api.kit import Manager
 
@@ -121,10 +121,9 @@ async def new_bench(kind=Bench):
     def fill(tx):
         tx.create(Cluster(id="cluster"))
         for name in ("host1", "host2", "host3"):
-            about = NodeDescription(hostname=name, agent=AgentDescription(feature_level=3))
+            about = NodeDescription(hostname=name, agent=AgentDescription(feature_level=OLDEST))
             spec = NodeSpec(availability="active")
             tx.create(Node(id=name, spec=spec, description=about, status=NodeStatus(state="ready")))
-        levels.raise_to(tx, 3)
         for name in ("db", "wal"):
             tx.create(
                 Volume(id=name, name=name, state=VolumeState.READY, node_id="host1", hostname="host1", generation=1)

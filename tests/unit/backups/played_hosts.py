@@ -25,6 +25,7 @@ class PlayedCluster(Bench):
     def __init__(self):
         super().__init__()
         self.failing, self.slow, self.made = set(), set(), []
+        self.records_causes = True  # releases before 0.8 did not
         self.far = {"db": [], "wal": []}
 
     async def work(self):
@@ -48,9 +49,10 @@ class PlayedCluster(Bench):
     def _back_up(self, parts):
         for part in (it for it in parts if it.name not in self.failing):
             job = part.job
+            cause = job.cause if self.records_causes else BackupCause.UNKNOWN
             new = Snapshot(
                 id=hashlib.sha256((job.id + part.name).encode()).hexdigest(), time=rfc3339(self.now), job=job.id,
-                series=part.series, generation=job.generation, number=job.number, cause=job.cause,
+                series=part.series, generation=job.generation, number=job.number, cause=cause,
             )  # fmt: skip
             self.snapshots[part.name] = [new, *self.snapshots[part.name]]
             self.made += [new] * (part.name == "db")
@@ -108,8 +110,7 @@ class PlayingClient(LeaderClient):
         return await super().answer(method, target, payload)
 
 
-async def new_cluster(*volumes, level=6, **backup):
+async def new_cluster(*volumes, **backup):
     cluster = await new_bench(PlayedCluster)
-    await cluster.store.update(lambda tx: levels.raise_to(tx, level))
     await cluster.service(*volumes, **backup)
     return cluster

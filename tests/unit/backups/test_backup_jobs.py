@@ -6,7 +6,6 @@ import re
 import pytest
 from msgspec.structs import replace
 
-from swarm_agent.manager.control import levels
 from swarm_agent.manager.volumes import records
 from swarm_agent.model.backup.backups import BackupState, Snapshot
 from swarm_agent.model.objects import Node
@@ -295,7 +294,6 @@ async def test_a_restored_backup_of_another_cluster_is_the_default_until_the_nex
 @pytest.fixture
 async def on_disk(bench):
     """`db` has a backup on the disk of host1. Other hosts find none."""
-    await bench.store.update(lambda tx: levels.raise_to(tx, 4))
     await bench.service("db")
     await bench.call("POST", f"{V1}/volumes/db/backups")
     await bench.finish(on_host=True)

@@ -6,7 +6,6 @@ import re
 import pytest
 from msgspec.structs import replace
 
-from swarm_agent.manager.control import levels
 from swarm_agent.model.objects import Service
 from tests.unit.backups.bench import V1
 
@@ -15,7 +14,6 @@ WRONG = "restic snapshots failed for /mnt/backups/db: wrong password or no key f
 
 @pytest.fixture(autouse=True)
 async def backed_up(bench):
-    await bench.store.update(lambda tx: levels.raise_to(tx, 5))
     await bench.backed_up("db")
     for name in ("second", "third"):
         await bench.call("POST", "/secrets/create", {"Name": name, "Data": base64.b64encode(name.encode()).decode()})

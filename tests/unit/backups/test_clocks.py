@@ -1,15 +1,12 @@
 """Schedules, restores and retention after a clock was wrong for one backup."""
 
 import pytest
-from msgspec.structs import replace
 
 from swarm_agent.backups.retention import expired
 from swarm_agent.manager.backups import jobs
 from swarm_agent.manager.clock_repair import ClockRepair
-from swarm_agent.manager.control import levels
 from swarm_agent.model.backup.backups import Snapshot
-from swarm_agent.model.levels import V0_7
-from tests.unit.backups.bench import HOUR, MINUTE, V1
+from tests.unit.backups.bench import HOUR, MINUTE
 
 
 async def set_clock(bench, change):
@@ -24,7 +21,6 @@ async def set_clock(bench, change):
 @pytest.mark.parametrize("error", [48 * HOUR, -48 * HOUR], ids=["ahead", "behind"])
 async def test_the_schedule_resumes_and_a_restore_takes_the_last_backup(bench, error):
     await bench.backed_up("db", schedule="@hourly")  # as a release wrote it
-    await bench.store.update(lambda tx: levels.raise_to(tx, V0_7))
     for change in (error, -error):
         await set_clock(bench, change)
         if not bench.orders():  # a clock that jumps ahead has missed a time
@@ -45,15 +41,6 @@ async def test_a_backup_that_failed_under_the_wrong_clock_is_tried_again(bench):
     assert bench.orders() == []
     await bench.wait(5 * MINUTE)
     assert len(bench.orders()) == 1
-
-
-async def test_no_number_is_stored_while_an_older_manager_would_drop_it(bench):
-    await bench.backed_up("db")
-    bench.snapshots["db"] = [replace(bench.snapshots["db"][0], number=7)]
-    await bench.call("POST", f"{V1}/volumes/db/backups")
-    assert bench.state().job.number == 0
-    await bench.finish()
-    assert [it.number for it in bench.state().snapshots] == [0, 0]
 
 
 @pytest.mark.parametrize(

@@ -15,7 +15,6 @@ from swarm_agent.backups.errors import BackupError
 from swarm_agent.backups.mirror import Mirror
 from swarm_agent.backups.sync_protocol import SyncOpen
 from swarm_agent.manager.backups import survivors
-from swarm_agent.manager.control import levels
 from swarm_agent.model.backup.backup_messages import RepositoryGrant
 from swarm_agent.model.backup.backups import STATE, BackupState
 from swarm_agent.model.objects import ManagerStatus, Node
@@ -39,7 +38,6 @@ async def cluster(bench, engine, tmp_path, monkeypatch, request):
     (tmp_path / "restic").write_text(f'#!/bin/sh\nexec {restic} "$@"\n')
     (tmp_path / "restic").chmod(0o755)
     monkeypatch.setenv("PATH", path_with_oldest_rsync(tmp_path))
-    await bench.store.update(lambda tx: levels.raise_to(tx, 4))
     await bench.service("db", repository="cluster", keep="2")
     cluster = BackupCluster(bench, engine.client, tmp_path)
     for name in ("host1", "host2", "host3"):
@@ -152,7 +150,6 @@ async def test_a_full_host_takes_no_copy(cluster, bench):
 
 @pytest.mark.parametrize(("cluster", "fits"), [("bookworm", False), ("trixie", True)], indirect=["cluster"])
 async def test_expire_now_frees_a_full_disk_whether_or_not_the_new_backup_fits(cluster, bench, monkeypatch, fits):
-    await bench.store.update(lambda tx: levels.raise_to(tx, 6))
     monkeypatch.setattr(room, "RESERVE", 2 << 20)
     disk = cluster.hosts["host1"].home
     await succeed("mount", "-t", "tmpfs", "-o", "size=50m", "small", disk)
@@ -363,7 +360,6 @@ async def test_the_state_is_saved_on_schedule_and_read_from_a_worker(cluster, be
 
 
 async def test_a_backup_of_a_host_whose_clock_was_ahead_displaces_no_later_one(cluster, bench, monkeypatch):
-    await bench.store.update(lambda tx: levels.raise_to(tx, 5))
     with monkeypatch.context() as wrong:
         wrong.setattr("swarm_agent.model.times.now", lambda: "2099-01-01T00:00:00.000000000Z")
         ahead = await cluster.back_up("ahead")
@@ -377,7 +373,6 @@ async def test_a_backup_of_a_host_whose_clock_was_ahead_displaces_no_later_one(c
 async def test_the_other_hosts_keep_a_complete_set_although_one_volume_is_not_copied(cluster, bench, monkeypatch):
     await bench.call("DELETE", "/services/app")
     await bench.service("db", "wal", repository="cluster", keep="1", schedule="@daily")
-    await bench.store.update(lambda tx: levels.raise_to(tx, 6))
     await cluster.settle(86400)
     complete, spread = bench.state().last, Mirror.spread
 

@@ -13,7 +13,6 @@ from swarm_agent.api.message import Request
 from swarm_agent.backups import offsite as host_side
 from swarm_agent.backups import restic
 from swarm_agent.manager.backups import jobs, offsite, offsite_health
-from swarm_agent.manager.control import levels
 from swarm_agent.model.backup.backup_messages import Access, BackupReport, JobProgress, Part, PartResult
 from swarm_agent.model.backup.backups import STATE, BackupPlan, BackupState, Job, JobAction, Snapshot
 from swarm_agent.model.backup.offsite import KeyRights, Protection
@@ -88,7 +87,6 @@ async def hosts(bench, monkeypatch):
     hosts = Hosts(bench)
     monkeypatch.setattr(api, "probe", hosts.probe)
     monkeypatch.setattr(api, "probe_rights", lambda access: hosts.rights)
-    await bench.store.update(lambda tx: levels.raise_to(tx, 5))
     await bench.change(Node, "host3", manager_status=ManagerStatus())
     await bench.service("db", repository="cluster")
     await hosts.back_up()
@@ -122,10 +120,6 @@ async def test_after_a_restore_of_an_older_backup_every_plan_takes_that_one(copi
     await bench.power("host1", "down")
     entry, _ = await bench.call("GET", f"{V1}/recovery/host1")
     assert (entry["Snapshot"]["Job"], entry["Snapshot"]["Generation"]) == (wanted.job, of_restore.generation)
-
-
-async def test_older_agents_are_named(bench):
-    assert re.search(r"level .*upgrade .*host1", await bench.call("POST", PATH, SETTING, 400))
 
 
 @pytest.mark.parametrize(
@@ -308,7 +302,6 @@ async def test_the_module_follows_the_rights_of_the_keys(module, hosts, bench):
     hosts.rights = KeyRights(protection=Protection.PROTECTED, append_only=True)
     assert "level 6" in (await module(repository=f"{ADDRESS}/new"))["msg"]
     assert not (await module())["changed"]
-    await bench.store.update(lambda tx: levels.raise_to(tx, 6))
     result = await module()
     assert (result["changed"], result["protection"], result["append_only"]) == (True, "protected", True)
     hosts.rights = KeyRights(summary="the server is down")

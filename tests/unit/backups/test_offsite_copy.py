@@ -14,7 +14,6 @@ from msgspec.structs import replace
 from swarm_agent.backups import repository_names, state_contents, state_files
 from swarm_agent.backups.errors import BackupError
 from swarm_agent.manager.backups import offsite, offsite_health
-from swarm_agent.manager.control import levels
 from swarm_agent.model.backup.backups import STATE, BackupState
 from swarm_agent.model.objects import ManagerStatus, Node
 from swarm_agent.model.volume.volume_messages import DataOrigin
@@ -68,7 +67,6 @@ async def site(bench, engine, tmp_path, monkeypatch, request):
     monkeypatch.setenv("HOME", str(tmp_path))
     monkeypatch.setattr("swarm_agent.backups.offsite.PROBE_SECONDS", 120.0)  # a busy machine is no full server
     monkeypatch.setattr("swarm_agent.api.offsite.RIGHTS_SECONDS", 120.0)
-    await bench.store.update(lambda tx: levels.raise_to(tx, 5))
     await bench.change(Node, "host3", manager_status=ManagerStatus())
     await bench.service("db", repository="cluster", keep="1")
     site = Site(bench, engine.client, tmp_path)

@@ -18,7 +18,6 @@ from swarm_agent.backups.errors import BackupError
 from swarm_agent.backups.key_rights import probe_rights
 from swarm_agent.backups.s3_bucket import S3Bucket
 from swarm_agent.manager.backups import offsite
-from swarm_agent.manager.control import levels
 from swarm_agent.model import times
 from swarm_agent.model.backup.backup_keys import read_keys
 from swarm_agent.model.backup.backup_messages import Access
@@ -169,7 +168,6 @@ async def test_with_append_only_keys_the_backups_expire_from_elsewhere(site, ben
     monkeypatch.setattr("swarm_agent.backups.retention.GRACE_DAYS", 0)  # so backups by hand expire too
     bucket = Bucket(server, APPEND_ONLY)
     await site.back_up("one")
-    await bench.store.update(lambda tx: levels.raise_to(tx, 6))
     said = await site.set(bucket.address, bucket.keys)
     assert "is protected" in said and "retention does not apply" in said
     await site.back_up("two")

@@ -3,7 +3,6 @@
 import pytest
 
 from swarm_agent.model.backup.backups import BackupState
-from swarm_agent.model.levels import V0_9
 from swarm_agent.model.service.depends_on import STACK
 from swarm_agent.model.volume.volumes import Volume
 from swarm_agent.node.state_backup import give_up_hosts
@@ -14,7 +13,7 @@ from tests.unit.backups.played_hosts import new_cluster
 
 @pytest.fixture
 async def cluster():
-    cluster = await new_cluster("db", "wal", level=V0_9)
+    cluster = await new_cluster("db", "wal")
     for name in ("db", "wal"):
         await cluster.change(Volume, name, labels={STACK: "seed"})
     await cluster.call("POST", f"{SETUPS}/shop", build_settings(DEFAULTS | {"domain": "p.test", "seed": "seed"}))

@@ -19,7 +19,6 @@ from swarm_agent.backups.restic import NoRepository, Restic
 from swarm_agent.backups.retention import expired
 from swarm_agent.model.backup.backup_messages import Access
 from swarm_agent.model.backup.backups import Snapshot
-from swarm_agent.model.levels import V0_5
 from swarm_agent.node import state_backup
 from swarm_agent.volumes.programs import measure, succeed
 from tests.support import programs, s3, sftp
@@ -288,7 +287,7 @@ async def test_keys_for_a_prefix_create_a_repository_or_name_the_way_to_one(serv
         assert len(await Restic(part).snapshots()) == 1
 
 
-@pytest.mark.parametrize("name", [name for name, level in LEVELS.items() if level > V0_5])
+@pytest.mark.parametrize("name", [name for name, level in LEVELS.items() if level > 3])
 def test_a_state_backup_that_a_released_worker_kept_opens(name, tmp_path):
     release = Release(name, tmp_path)
     assert state_files.pack(release.unpacked("worker-volumes"), tmp_path / "packed")

@@ -6,7 +6,6 @@ from msgspec.structs import replace
 
 from swarm_agent.backups import state_contents
 from swarm_agent.backups.restic import Restic
-from swarm_agent.manager.control import levels
 from swarm_agent.model.backup import restoring
 from swarm_agent.model.backup.offsite import OFFSITE, Offsite
 from swarm_agent.model.objects import Cluster, Service, Task
@@ -28,7 +27,6 @@ async def test_a_trial_writes_to_no_repository_of_the_original(bench):
 
 
 async def test_the_plan_chooses_as_the_recovery_will(bench, monkeypatch):
-    await bench.store.update(lambda tx: levels.raise_to(tx, 5))
     await bench.backed_up("db", repository="cluster")
     await bench.store.update(lambda tx: tx.create(Offsite(id=OFFSITE, repository="/far", writers=["a"], paused=True)))
     own = bench.state().last

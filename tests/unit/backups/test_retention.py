@@ -8,7 +8,6 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from swarm_agent.backups.retention import expired
-from swarm_agent.manager.control import levels
 from swarm_agent.model.backup.backups import BackupCause, BackupState, Snapshot
 from swarm_agent.model.times import rfc3339
 from swarm_client.api.errors import ClientError
@@ -107,10 +106,9 @@ async def test_the_command_says_how_long_its_backup_stays_and_what_has_expired()
     ("keep", "hours", "count"), [("7", 24, 7), ("7", 24 * 31, 7), ("monthly=6", 24 * 8, 6), ("7", 1, 21)]
 )
 async def test_a_users_own_cron_job_keeps_its_history_within_bounds_across_the_upgrade(keep, hours, count):
-    cluster = await new_cluster("db", level=5, keep=keep)
+    cluster = await new_cluster("db", keep=keep)
     for number in range(40):
-        if number == 8:
-            await cluster.store.update(lambda tx: levels.raise_to(tx, 6))
+        cluster.records_causes = number >= 8
         await cluster.pass_time(hours * HOUR)
         await cluster.back_up()
     assert len(cluster.snapshots["db"]) == count
@@ -118,9 +116,10 @@ async def test_a_users_own_cron_job_keeps_its_history_within_bounds_across_the_u
 
 @pytest.mark.parametrize("labels", [{"schedule": "@daily"}, {}])
 async def test_a_manual_backup_displaces_none_of_an_earlier_release(labels):
-    cluster = await new_cluster("db", level=5, keep="daily=1", **labels)
+    cluster = await new_cluster("db", keep="daily=1", **labels)
+    cluster.records_causes = False
     earlier = await cluster.back_up()
-    await cluster.store.update(lambda tx: levels.raise_to(tx, 6))
+    cluster.records_causes = True
     for _ in range(25):
         await cluster.back_up()
     assert not earlier.cause and earlier in cluster.snapshots["db"]

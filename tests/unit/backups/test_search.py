@@ -7,7 +7,6 @@ import re
 import pytest
 from msgspec.structs import replace
 
-from swarm_agent.manager.control import levels
 from swarm_agent.model.backup.backups import BackupState, OffsiteCopy
 from swarm_agent.model.backup.offsite import OFFSITE, Offsite
 from swarm_agent.model.backup.proofs import ProofOutcome, ProofState
@@ -25,7 +24,6 @@ from tests.unit.backups.bench import HOUR, V1
 @pytest.fixture(autouse=True)
 async def level(bench, monkeypatch):
     monkeypatch.setattr(backup_jobs, "POLL", 0.01)
-    await bench.store.update(lambda tx: levels.raise_to(tx, 5))
     await bench.store.update(lambda tx: tx.delete(Volume, "wal"))
 
 

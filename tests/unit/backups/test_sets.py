@@ -24,10 +24,10 @@ TOGETHER = {"Together": True, "ReplaceGeneration": 1, "PartnerGenerations": {"wa
 
 
 @pytest.fixture
-async def cluster(monkeypatch, request):
+async def cluster(monkeypatch):
     """`db` has the backups 1 to 3, and `wal` lacks the last one."""
     monkeypatch.setattr(backup_jobs, "POLL", 0.001)
-    cluster = await new_cluster("db", "wal", level=getattr(request, "param", 6))
+    cluster = await new_cluster("db", "wal")
     for failing in ("", "", "wal"):
         cluster.failing, cluster.now = {failing}, cluster.now + HOUR
         await cluster.back_up()
@@ -124,12 +124,6 @@ async def test_each_volume_needs_its_own_consent(cluster):
         r"--to\b.*--together.*--allow-mix.* exclude", await cluster.restore(**TOGETHER, To="copy", status=400)
     )
     assert cluster.state().job is None
-
-
-@pytest.mark.parametrize("cluster", [5], indirect=True)
-async def test_together_needs_its_level(cluster):
-    with pytest.raises(ClientError, match=r"--together .*0\.8"):
-        await cluster.type("restore db --together --yes")
 
 
 @pytest.mark.parametrize("cluster", [5, 6], indirect=True)

@@ -8,7 +8,6 @@ from msgspec.structs import replace
 
 from swarm_agent.images.references import image_reference
 from swarm_agent.manager.backups import jobs, survivors
-from swarm_agent.manager.control import levels
 from swarm_agent.model.backup.backups import STATE
 from swarm_agent.model.image.image_copies import LOCAL, ImageRecord, key_of
 from swarm_agent.model.objects import ManagerStatus, Node
@@ -25,17 +24,11 @@ async def secret(bench, name, data):
 @pytest.fixture
 async def current(bench):
     """Level 4, with host2 and host3 as managers."""
-    await bench.store.update(lambda tx: levels.raise_to(tx, 4))
     await secret(bench, "key", b"long enough")
     for host in ("host2", "host3"):
         await bench.change(Node, host, manager_status=ManagerStatus())
     bench.snapshots[STATE] = []
     return bench
-
-
-async def test_older_agents_are_named(bench):
-    for refusal in (await bench.service("db", repository="cluster", status=400), await bench.plan_state(400)):
-        assert "upgrade" in refusal and "host1, host2, host3" in refusal
 
 
 @pytest.mark.parametrize(

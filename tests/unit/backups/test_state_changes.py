@@ -4,7 +4,6 @@ import pytest
 from msgspec.structs import replace
 
 from swarm_agent.manager.backups.state_saver import LONGEST_WAIT, QUIET, StateSaver
-from swarm_agent.manager.control import levels
 from swarm_agent.model.backup.backups import STATE, BackupCause
 from swarm_agent.model.objects import Cluster, JoinTokens, ManagerStatus, Node, Service, UpdateStatus
 from swarm_agent.model.routing.maintenance import Maintenance
@@ -32,9 +31,8 @@ class Saving(Bench):
         await self.call("POST", f"{V1}/variables/shop", {"Set": {"PASSWORD": {"Data": value}}})
 
 
-async def start_saving(level):
+async def start_saving():
     bench = await new_bench(Saving)
-    await bench.store.update(lambda tx: levels.raise_to(tx, level))
     await bench.store.update(lambda tx: tx.create(AccessKey(id="key", name="anna")))
     await secret(bench, "key", b"long enough")
     await bench.service("db")
@@ -48,7 +46,7 @@ async def start_saving(level):
 
 @pytest.fixture
 async def saved():
-    return await start_saving(6)
+    return await start_saving()
 
 
 async def relabel_service(bench):
@@ -126,9 +124,3 @@ async def test_an_unfinished_restore_is_not_saved(saved):
     await mark(saved, "paused a b")
     await saved.set_variable("new")
     assert not await saved.starts_backup() and saved.state(STATE).failure is None
-
-
-async def test_older_agents_would_let_these_backups_displace_scheduled_ones():
-    bench = await start_saving(5)
-    await bench.set_variable("new")
-    assert not await bench.starts_backup() and not bench.state(STATE).changes

@@ -4,10 +4,10 @@ import pytest
 from msgspec.structs import replace
 
 from swarm_agent.manager.control import levels
-from swarm_agent.model.errors import FailedPrecondition, InvalidArgument
+from swarm_agent.model.errors import InvalidArgument
 from swarm_agent.model.levels import CURRENT
 from swarm_agent.model.objects import Network
-from swarm_agent.model.service.extensions import COMPOSE, LINKS, PUBLISH_PORTS, port_addresses
+from swarm_agent.model.service.extensions import PUBLISH_PORTS, port_addresses
 from swarm_agent.model.specs import NetworkSpec
 from tests.memory_store import memory_store
 from tests.unit.control.test_services import create, spec
@@ -41,17 +41,3 @@ async def test_each_port_is_checked_with_its_own_addresses(label, numbers, words
     await create(store, publishing("first", "127.0.0.1:81:80", 81, 90))
     with pytest.raises(InvalidArgument, match=words):
         await create(store, publishing("second", label, *numbers))
-
-
-@pytest.mark.parametrize(
-    "given",
-    [
-        publishing("web", "127.0.0.1:81:80", 81),
-        spec("web", Labels={COMPOSE: "true"}),
-        spec("web", Labels={LINKS: "a=b"}),
-        spec("web", TaskTemplate={"ContainerSpec": {"Image": "i", "Mounts": [{"Type": "content", "Source": "c"}]}}),
-    ],
-)
-async def test_what_an_older_agent_would_ignore_is_refused_until_all_are_upgraded(given):
-    with pytest.raises(FailedPrecondition, match="level 4"):
-        await create(memory_store(), given)

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from swarm_agent.manager.control import cluster, encryption, levels
 from swarm_agent.manager.encryption_switch import EncryptionSwitch, encrypt_before_join
 from swarm_agent.model.errors import FailedPrecondition, InvalidArgument
-from swarm_agent.model.levels import V0_6, V0_7, V0_11
+from swarm_agent.model.levels import V0_11
 from swarm_agent.model.network.encryption import LABEL, WIREGUARD
 from swarm_agent.model.objects import (
     Cluster,
@@ -26,6 +26,7 @@ from swarm_agent.model.report.encryption_stages import EncryptionStage, HostEncr
 from swarm_agent.model.report.host_use import MEMBER, HostUse
 from swarm_agent.model.specs import SwarmSpec
 from swarm_agent.status.encryption import problems
+from swarm_client.rules.levels import OLDEST
 from tests.memory_store import memory_store
 
 OFF, PREPARED, SENDING, ON = EncryptionStage
@@ -45,7 +46,7 @@ def cluster_at(stage, setting):
     return Cluster(id="c", spec=SwarmSpec(labels={LABEL: setting} if setting else {}), encryption=stage)
 
 
-async def store_with(*nodes, stage=OFF, setting="", level=V0_7):
+async def store_with(*nodes, stage=OFF, setting="", level=OLDEST):
     store = memory_store()
     await store.update(lambda tx: [tx.create(one) for one in (cluster_at(stage, setting), *nodes)])
     await store.update(lambda tx: levels.raise_to(tx, level))
@@ -64,9 +65,7 @@ async def test_it_is_refused_while_a_host_cannot_encrypt():
         await set_labels(store, {LABEL: "on"})
 
 
-async def test_it_is_refused_below_its_level_and_with_another_value():
-    with pytest.raises(FailedPrecondition, match="level 5"):
-        await set_labels(await store_with(node("a"), level=V0_6), {LABEL: "on"})
+async def test_it_is_refused_with_another_value():
     with pytest.raises(InvalidArgument, match=f"{LABEL}: 'true'"):
         await set_labels(await store_with(node("a")), {LABEL: "true"})
 
@@ -215,7 +214,7 @@ async def test_a_public_host_is_refused_while_the_members_do_not_reach_each_othe
     [
         (node("b", address=PUBLIC), "", V0_11, "on"),
         (node("b", address=PUBLIC), "off", V0_11, "off"),
-        (node("b", address=PUBLIC), "", V0_7, ""),  # an upgrade is under way
+        (node("b", address=PUBLIC), "", OLDEST, ""),  # an upgrade is under way
         (node("b", address=PUBLIC, able=False), "", V0_11, ""),
         (node("b", address="10.1.1.2"), "", V0_11, ""),
         (replace(node("b", address="10.1.1.2"), status=NodeStatus(state="ready", addr=PUBLIC)), "", V0_11, ""),

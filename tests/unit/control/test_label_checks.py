@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from swarm_agent.manager.control import cluster, labels, levels, networks, nodes, runs, secrets, services
 from swarm_agent.model.errors import FailedPrecondition, InvalidArgument
-from swarm_agent.model.levels import CURRENT, V0_6
+from swarm_agent.model.levels import CURRENT
 from swarm_agent.model.objects import Cluster, Config, Node, Secret, Service
 from swarm_agent.model.requests import InitRequest, NetworkCreateRequest
 from swarm_agent.model.service.runs import RunRequest
@@ -40,7 +40,6 @@ def wrong_in_all_places(replicas: int = 1) -> ServiceSpec:
 async def tx() -> Tx:
     tx = memory_store().draft()
     tx.create(Cluster(id="cluster", spec=SwarmSpec(name="default")))
-    levels.raise_to(tx, V0_6)
     return tx
 
 
@@ -122,13 +121,12 @@ def test_the_rollback_of_a_stack_brings_back_what_its_history_has(tx: Tx) -> Non
         networks.create_network(tx, replace(network, name="other"), RNG)
 
 
-@pytest.mark.parametrize("name", ["swarm.volumes.files", "swarm.volumes.files.order"])
-def test_a_mount_with_the_projects_files_needs_level_5(tx: Tx, name: str) -> None:
-    given = spec(container=mounting({name: "1"}))
-    with pytest.raises(FailedPrecondition, match=rf"{name} .*level 5"):
+def test_a_label_is_refused_below_its_level(tx: Tx) -> None:
+    given = spec(Labels={"swarm.deploy.reversible": "true"})
+    with pytest.raises(FailedPrecondition, match=r"swarm.deploy.reversible .*level 9"):
         services.create_service(tx, given, RNG)
-    services.create_service(tx, spec(Labels={"swarm.volumes.merged": "/data", "swarm.volumes.send": "vendor"}), RNG)
-    with pytest.raises(FailedPrecondition, match=rf"{name} .*level 5"):
+    services.create_service(tx, spec(), RNG)
+    with pytest.raises(FailedPrecondition, match=r"swarm.deploy.reversible .*level 9"):
         update(tx, given)
     levels.raise_to(tx, CURRENT)
     assert labels.service_warnings(update(tx, given).spec) == []

@@ -8,7 +8,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from swarm_agent.manager.control import levels, services
+from swarm_agent.manager.control import services
 from swarm_agent.model.errors import InvalidArgument
 from swarm_agent.model.objects import Service
 from swarm_agent.model.specs import ServiceSpec
@@ -66,10 +66,9 @@ async def test_a_new_schedule_starts_at_the_time_of_the_update() -> None:
     assert changed.scheduled_to > service.scheduled_to and changed.released == -1
 
 
-@pytest.mark.parametrize(("level", "force", "runs"), [(7, 0, 0), (7, 1, 1), (6, 0, 1)])
-async def test_removing_the_schedule_runs_the_job_only_by_force(level: int, force: int, runs: int) -> None:
+@pytest.mark.parametrize(("force", "runs"), [(0, 0), (1, 1)])
+async def test_removing_the_schedule_runs_the_job_only_by_force(force: int, runs: int) -> None:
     store = memory_store()
-    await store.update(lambda tx: levels.raise_to(tx, level))
     service = await create(store, spec(DAILY))
     changed = await update(store, service, spec({}, force))
     assert (iteration(changed), changed.spec.labels) == (runs, {} if runs else {"swarm.job.cron": "@manual"})

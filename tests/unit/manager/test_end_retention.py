@@ -4,7 +4,6 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from swarm_agent.manager.control import levels
 from swarm_agent.manager.dispatcher import reported
 from swarm_agent.manager.dispatcher.task_reports import Reports
 from swarm_agent.manager.ends.retention import MAX_RECORDS, NEWEST, add_record, sort_records
@@ -82,18 +81,16 @@ def test_work_that_is_cut_short_names_its_setting(facts, words):
 
 
 @pytest.mark.parametrize(
-    ("level", "state", "cause", "stored"),
+    ("state", "cause", "stored"),
     [
-        (6, TaskState.FAILED, "memory-limit", ObservedEnd("memory-limit")),
-        (5, TaskState.FAILED, "memory-limit", None),
-        (6, TaskState.RUNNING, "memory-limit", None),
-        (6, TaskState.FAILED, "deployment", ObservedEnd()),
-        (6, TaskState.FAILED, "of a later release", ObservedEnd()),
+        (TaskState.FAILED, "memory-limit", ObservedEnd("memory-limit")),
+        (TaskState.RUNNING, "memory-limit", None),
+        (TaskState.FAILED, "deployment", ObservedEnd()),
+        (TaskState.FAILED, "of a later release", ObservedEnd()),
     ],
 )
-async def test_a_report_is_checked_and_needs_the_level(level, state, cause, stored):
+async def test_a_report_is_checked(state, cause, stored):
     store = memory_store()
-    await store.update(lambda tx: levels.raise_to(tx, level))
     await store.update(lambda tx: tx.create(Task(id="t", node_id="n", status=TaskStatus(state=TaskState.STARTING))))
     reports = Reports(store)
     reports.add("n", "t", reported.status(TaskStatus(state=state, end=ObservedEnd(cause)), rfc3339(0)))

@@ -4,7 +4,6 @@ import asyncio
 
 import pytest
 
-from swarm_agent.manager.control.levels import raise_to
 from swarm_agent.manager.predicates import accepts_tasks
 from swarm_agent.model import levels
 from swarm_agent.model.host.checks import MAX_FAULTS, MEANINGS, CheckReport
@@ -18,13 +17,12 @@ from tests.unit.manager.dispatcher_world import Peer, simulate
 HUNG = Fault(check="engine", detail="no answer")
 
 
-async def connect(world, name, report=CheckReport(), level=levels.V0_7):  # noqa: B008
-    await world.store.update(lambda tx: raise_to(tx, level))
+async def connect(world, name, report=CheckReport()):  # noqa: B008
     if world.store.view().get(Node, name) is None:
         await world.create(Node(id=name))
     world.gossip[name] = True
     peer = Peer(world.dispatcher, name)
-    about = NodeDescription(hostname=name, agent=AgentDescription(feature_level=level))
+    about = NodeDescription(hostname=name, agent=AgentDescription(feature_level=levels.CURRENT))
     peer.say(Hello(description=about, advertise="10.9.0.1"))
     await peer.welcome()
     if report is not None:
@@ -73,14 +71,6 @@ def test_a_host_without_results_is_a_problem_after_a_minute(report):
         peer.say(CheckReport())
         await asyncio.sleep(1)
         assert problems(world) == []
-
-    simulate(scenario)
-
-
-def test_an_older_agent_is_no_alarm():
-    async def scenario(world):
-        await world.beat(await connect(world, "a", None, levels.V0_6), 200)
-        assert world.node("a").faults == []
 
     simulate(scenario)
 

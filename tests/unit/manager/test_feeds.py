@@ -6,9 +6,10 @@ from swarm_agent.manager.control.levels import raise_to
 from swarm_agent.manager.dispatcher.assignments import Outbox
 from swarm_agent.manager.feeds import Feed, HostReports
 from swarm_agent.model import levels
-from swarm_agent.model.objects import AgentDescription, Config, Node, NodeDescription
+from swarm_agent.model.objects import AgentDescription, Cluster, Config, Node, NodeDescription
 from swarm_agent.model.session import Assignments, GetImage, Proof, Welcome
 from swarm_agent.node.news import NodeNews
+from swarm_agent.pki.row_signatures import new_key
 from tests.memory_store import memory_store
 
 CURRENT = NodeDescription(agent=AgentDescription(feature_level=levels.CURRENT))
@@ -17,7 +18,7 @@ COUNT = Feed(kinds=(Config,), compute=lambda view, node: GetImage(reference=str(
 
 async def store_with(node, level=levels.CURRENT):
     store = memory_store()
-    await store.update(lambda tx: tx.create(node))
+    await store.update(lambda tx: [tx.create(node), tx.create(Cluster(id="k", row_key=new_key()))])
     await store.update(lambda tx: raise_to(tx, level))
     return store
 
@@ -32,8 +33,9 @@ async def test_a_feed_comes_before_the_tasks_and_again_only_when_it_differs():
     assert outbox.next(store.view()) == [GetImage(reference="1")]
 
 
-async def test_a_feed_waits_until_all_agents_understand_it():
-    store, outbox = await store_with(Node(id="n", description=CURRENT), levels.V0_3), Outbox("n", 7946, [COUNT])
+async def test_a_feed_waits_until_all_agents_understand_it(monkeypatch):
+    monkeypatch.setattr(GetImage, "needs", levels.CURRENT)
+    store, outbox = await store_with(Node(id="n", description=CURRENT), levels.CURRENT - 1), Outbox("n", 7946, [COUNT])
     assert [type(message) for message in outbox.next(store.view())] == [Welcome, Assignments]
 
 
@@ -54,13 +56,14 @@ def test_the_leader_keeps_the_newest_report_until_the_session_ends():
     assert (reports.latest(Proof), heard) == ({}, ["n"] * 3)
 
 
-async def test_a_host_sends_a_report_once_for_each_session_and_only_to_a_leader_that_knows_it():
+async def test_a_host_sends_a_report_once_a_session_and_only_to_a_leader_that_knows_it(monkeypatch):
+    monkeypatch.setattr(GetImage, "needs", levels.CURRENT)
     news, report = NodeNews(), GetImage(reference="x")
     news.publish(report)
     await asyncio.wait_for(news.pending.wait(), 1)
-    assert news.take_reports(levels.V0_4) == []
-    assert news.take_reports(levels.V0_5) == [report]
+    assert news.take_reports(levels.CURRENT - 1) == []
+    assert news.take_reports(levels.CURRENT) == [report]
     news.publish(report)
-    assert news.take_reports(levels.V0_5) == []
+    assert news.take_reports(levels.CURRENT) == []
     news.resend()
-    assert news.take_reports(levels.V0_5) == [report]
+    assert news.take_reports(levels.CURRENT) == [report]

@@ -9,7 +9,6 @@ from msgspec.structs import replace
 from rich.console import Console
 
 from swarm_agent.api import image_copies
-from swarm_agent.manager.control import levels
 from swarm_agent.manager.feeds import HostReports
 from swarm_agent.manager.images import locations, loop, safety
 from swarm_agent.model.backup.proofs import ProofRun, ProofState
@@ -53,7 +52,7 @@ class World:
         self.store, self.reports = memory_store(), HostReports()
         self.engines, self.failing = {"a": BUILD}, {}
 
-    async def found(self, hosts="abc", managers="a", image=APP, level=4):
+    async def found(self, hosts="abc", managers="a", image=APP):
         self.image = image
         nodes = [
             Node(
@@ -64,7 +63,6 @@ class World:
             for it in hosts
         ]
         await self.create(Cluster(id="k", row_key=new_key()), Service(id="s", spec=spec(image)), *nodes)
-        await self.store.update(lambda tx: levels.raise_to(tx, level))
 
     async def create(self, *objects):
         await self.store.update(lambda tx: [tx.create(it) for it in objects])
@@ -99,12 +97,12 @@ class World:
     def problems(self):
         return [(it.severity, it.reason) for it in images.problems(self.store.view(), 0)]
 
-    def deployment_says(self, level=4):
+    def deployment_says(self):
         def get(path, stack=""):
             view = self.store.view()
             return to_builtins(view.all(Node) if path == "/nodes" else safety.survey(view, stack))
 
-        return await_spares(SimpleNamespace(get=get), SimpleNamespace(level=level, stack="s"), 0, [ID])
+        return await_spares(SimpleNamespace(get=get), SimpleNamespace(stack="s"), 0, [ID])
 
 
 @pytest.fixture
@@ -123,11 +121,6 @@ async def test_content_previous_specs_and_kept_deployments_are_needed(world):
     await world.store.update(lambda tx: (tx.delete(Service, "s"), tx.delete(Deployment, "d")))
     await world.step()
     assert not world.store.view().all(ImageRecord)
-
-
-async def test_below_the_level_nothing_is_stored_and_a_deployment_says_so(world):
-    await world.found(level=3)
-    assert await world.step() is None and "upgrade all hosts" in world.deployment_says(level=3)[0]
 
 
 async def test_a_lost_spare_is_replaced_and_a_new_leader_changes_nothing(world):

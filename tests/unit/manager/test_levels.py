@@ -6,17 +6,18 @@ import re
 import msgspec
 import pytest
 
-from swarm_agent.manager.control import levels, page_tokens
+from swarm_agent.manager.control import levels
 from swarm_agent.manager.level_raiser import LevelRaiser
 from swarm_agent.model.errors import FailedPrecondition
-from swarm_agent.model.levels import CURRENT, V0_3, V0_4, V0_5
-from swarm_agent.model.objects import AgentDescription, FeatureLevel, Node, NodeDescription, NodeStatus, PageToken
-from swarm_agent.model.session import DataPath, GetImage, Hello, NotWelcome, OpenStream, Welcome
+from swarm_agent.model.levels import CURRENT
+from swarm_agent.model.objects import AgentDescription, FeatureLevel, Node, NodeDescription, NodeStatus
+from swarm_agent.model.session import GetImage, Hello, OpenStream, Welcome
 from swarm_agent.model.states import TaskState
 from swarm_agent.store.snapshot import SnapshotError
 from swarm_agent.store.store import Store
 from swarm_agent.store.tables import TooNew
 from swarm_agent.store.tx import Put, StoreEntry, encode_entry
+from swarm_client.rules.levels import OLDEST
 from tests.memory_store import memory_store
 from tests.unit.manager.dispatcher_world import Peer, simulate, task
 
@@ -25,10 +26,9 @@ async def connect(world, name, level):
     """Send the Hello that an agent of this level sends."""
     if world.store.view().get(Node, name) is None:
         await world.create(Node(id=name))
-    agent = AgentDescription(version="0.5.0", feature_level=level) if level >= V0_5 else None
-    path = DataPath("10.9.0.1") if level >= V0_4 else None
+    agent = AgentDescription(version="1.0.0", feature_level=level) if level else None
     peer = Peer(world.dispatcher, name)
-    peer.say(Hello(description=NodeDescription(hostname=name, agent=agent), advertise="10.9.0.1", data_path=path))
+    peer.say(Hello(description=NodeDescription(hostname=name, agent=agent), advertise="10.9.0.1"))
     await asyncio.sleep(0.1)
     return peer
 
@@ -53,11 +53,8 @@ def test_the_level_follows_the_oldest_agent_and_nodes_learn_it():
     async def scenario(world):
         await world.create(Node(id="a"), Node(id="b"))
         first = await connect(world, "a", CURRENT)
-        await connect(world, "b", V0_3)
-        assert level(world) == V0_3
-        await connect(world, "b", V0_4)
-        assert level(world) == V0_4
-        assert not world.store.view().all(FeatureLevel), "0.4 could not read that"
+        await connect(world, "b", OLDEST)
+        assert level(world) == OLDEST
         await connect(world, "b", CURRENT)
         assert level(world) == CURRENT
         told = []
@@ -81,10 +78,10 @@ def test_a_node_that_is_down_holds_the_level_until_it_is_removed():
         await world.create(Node(id="gone", status=NodeStatus(state="down")))
         await connect(world, "a", CURRENT)
         with pytest.raises(FailedPrecondition, match=r"upgrade .* on gone \(down[^)]*\)$"):
-            levels.require(world.store.view(), V0_5, "a volume")
+            levels.require(world.store.view(), CURRENT, "a volume")
         await world.delete(Node, "gone")
         await asyncio.sleep(0.1)
-        levels.require(world.store.view(), V0_5, "a volume")
+        levels.require(world.store.view(), CURRENT, "a volume")
 
     with_raiser(scenario)
 
@@ -94,38 +91,37 @@ def test_a_level_that_an_earlier_leader_stored_does_not_count_while_the_node_may
         stale = NodeDescription(agent=AgentDescription(feature_level=CURRENT))
         await world.create(Node(id="back", description=stale, status=NodeStatus(state="ready")))
         await connect(world, "a", CURRENT)
-        assert level(world) == V0_3
-        await connect(world, "back", V0_4)
-        assert level(world) == V0_4
+        assert level(world) == OLDEST
+        await connect(world, "back", OLDEST)
+        assert level(world) == OLDEST
 
     with_raiser(scenario)
 
 
-def test_a_page_token_is_refused_while_a_manager_could_drop_it():
+def test_a_refusal_names_the_hosts_to_upgrade():
     async def scenario(world):
         await world.create(Node(id="old2"), Node(id="old1"))
-        for name, of_agent in (("new", CURRENT), ("old2", V0_3), ("old1", V0_3)):
+        for name, of_agent in (("new", CURRENT), ("old2", OLDEST), ("old1", OLDEST)):
             await connect(world, name, of_agent)
-        token = PageToken(name="me", role="view", hash="0" * 64)
         with pytest.raises(FailedPrecondition) as refusal:
-            await world.store.update(lambda tx: page_tokens.create(tx, token))
+            levels.require(world.store.view(), 9, "a login")
         assert str(refusal.value) == (
-            "a page token needs feature level 2, but the cluster has level 1: upgrade the agent on old1, old2"
+            "a login needs feature level 9, but the cluster has level 8: upgrade the agent on old1, old2"
         )
 
     with_raiser(scenario)
 
 
-@pytest.mark.parametrize("old", [V0_3, V0_4])
+@pytest.mark.parametrize("old", [0, OLDEST - 1, OLDEST])
 def test_a_host_that_went_back_is_told_why_and_shown_as_down_until_it_is_upgraded(old):
     async def scenario(world):
         await connect(world, "a", CURRENT)
         peer = await connect(world, "a", old)
-        assert re.search(rf"too old .*level {CURRENT}", (await peer.next()).type)  # the old agent logs an unknown type
+        assert re.search(rf"too old .*level {CURRENT}", (await peer.next()).reason)
         assert await peer.closed() and await peer.silent()
         status = world.node("a").status
         assert status.state == "down" and "too old" in status.message and f"level {CURRENT}" in status.message
-        assert [one.level for one in levels.of_nodes(world.store.view())] == [old]
+        assert [one.level for one in levels.of_nodes(world.store.view())] == [old or 1]
         index = world.store.index
         await connect(world, "a", old)
         assert (world.store.index, level(world)) == (index, CURRENT)
@@ -133,16 +129,6 @@ def test_a_host_that_went_back_is_told_why_and_shown_as_down_until_it_is_upgrade
         assert world.node("a").status == NodeStatus(state="ready", addr="10.9.0.1")
 
     with_raiser(scenario)
-
-
-def test_an_agent_that_knows_levels_gets_the_refusal_as_a_message(monkeypatch):
-    monkeypatch.setattr(levels, "current", lambda view: CURRENT + 1)
-
-    async def scenario(world):
-        peer = await connect(world, "a", CURRENT)
-        assert isinstance(await peer.next(), NotWelcome)
-
-    simulate(scenario)
 
 
 def test_a_message_of_a_newer_agent_is_skipped():
@@ -157,14 +143,16 @@ def test_a_message_of_a_newer_agent_is_skipped():
     simulate(scenario)
 
 
-@pytest.mark.parametrize("message", [GetImage(reference="app"), OpenStream(id="1", agent=True)])
-def test_an_old_agent_gets_no_message_that_it_would_misread(message):
+def test_an_old_agent_gets_no_message_that_it_would_misread(monkeypatch):
+    monkeypatch.setattr(GetImage, "needs", CURRENT)
+    message = GetImage(reference="app")
+
     async def scenario(world):
         old = await world.join("old")
         with pytest.raises(FailedPrecondition, match=r"level .*upgrade .* on old$"):
             world.dispatcher.send("old", message)
         assert await old.silent() and world.dispatcher.send("old", OpenStream(id="2"))
-        await connect(world, "new", V0_4)
+        await connect(world, "new", CURRENT)
         assert world.dispatcher.send("new", message)
 
     simulate(scenario)

@@ -12,7 +12,7 @@ from swarm_agent.manager.loss.report import predict
 from swarm_agent.manager.loss.simulation import copy_of
 from swarm_agent.model.errors import InvalidArgument
 from swarm_agent.model.image.image_copies import LOCAL, ImageRecord, key_of
-from swarm_agent.model.objects import Cluster, FeatureLevel, NodeStatus
+from swarm_agent.model.objects import Cluster, NodeStatus
 from swarm_agent.model.routing.route_messages import FloatingAddress, FloatingState
 from swarm_agent.model.service.depends_on import STACK
 from swarm_agent.model.specs import Mount, Replicated, ResourceRequirements, Resources, ServiceMode, SwarmSpec
@@ -27,7 +27,7 @@ A, B, C = (
 
 def report(*objects, names=None, **options):
     """A later object replaces one of the three managers."""
-    return predict([A, B, C, FeatureLevel(id=FeatureLevel.ID, level=4), *objects], names or {}, kit.NOW, **options)
+    return predict([A, B, C, *objects], names or {}, kit.NOW, **options)
 
 
 def lose_a(*objects, **options):
@@ -120,11 +120,8 @@ def test_a_name_is_judged_by_its_addresses(addresses, standby, text):
 def test_no_move_is_promised_where_images_are_not_copied():
     web, record = kit.running("web", "a"), ImageRecord(id=key_of("web:1"), origin=LOCAL, engines=["a", "c"])
     drained = replace(C, spec=replace(C.spec, availability="drain"))
-    for cause in (
-        FeatureLevel(id=FeatureLevel.ID, level=3),
-        Cluster(id="c", spec=SwarmSpec(labels={"swarm.images": "off"})),
-    ):
-        assert report(*web, record, drained, cause).summary == "Losing a would cost perhaps service web"
+    cluster = Cluster(id="c", spec=SwarmSpec(labels={"swarm.images": "off"}))
+    assert report(*web, record, drained, cluster).summary == "Losing a would cost perhaps service web"
 
 
 def test_the_line_of_a_stack_speaks_of_that_stack_alone():
@@ -191,6 +188,6 @@ def test_the_label_covers_no_volume_of_a_former_slot():
     ],
 )
 def test_the_label_is_refused_where_it_has_no_effect(labels, volume, text):
-    view = copy_of([A, FeatureLevel(id=FeatureLevel.ID, level=4)]).view()
+    view = copy_of([A]).view()
     with pytest.raises(InvalidArgument, match=text):
         check_service(view, kit.running("db", "a", labels, volume)[0].spec)

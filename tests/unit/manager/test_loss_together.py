@@ -10,7 +10,6 @@ from swarm_agent.manager.loss.report import predict_together
 from swarm_agent.model.backup.backups import CLUSTER, STATE, OffsiteCopy
 from swarm_agent.model.backup.offsite import OFFSITE, Offsite
 from swarm_agent.model.backup.proofs import ProofOutcome, ProofState
-from swarm_agent.model.objects import FeatureLevel
 from tests.named_commands import check, in_text
 from tests.unit.api.kit import make_node
 from tests.unit.status import kit
@@ -23,7 +22,7 @@ DATABASE = (kit.volume("data", A), *kit.running("db", "a", volume="data"))
 
 
 def lose(nodes, *objects):
-    told = predict_together([A, B, C, FeatureLevel(id=FeatureLevel.ID, level=5), *objects], {}, kit.NOW, nodes)
+    told = predict_together([A, B, C, *objects], {}, kit.NOW, nodes)
     [loss] = told.hosts
     assert all(one.remedy and one.cost for one in loss.findings if one.severity != "ok")
     for command in loss.commands:

@@ -4,8 +4,7 @@ import asyncio
 
 from msgspec.structs import replace
 
-from swarm_agent.model.levels import V0_9
-from swarm_agent.model.objects import FeatureLevel, Network, StartRecord, Task
+from swarm_agent.model.objects import Network, StartRecord, Task
 from swarm_agent.model.routing.routes import HOST
 from swarm_agent.model.specs import NetworkSpec
 from tests.sim.orchestration_world import update_config
@@ -51,7 +50,6 @@ async def test_a_compose_task_is_compared_with_the_last_recorded_start(w):
         task = tx.get(Task, first.id)
         tx.update(replace(task, status=replace(task.status, start=record)))
 
-    await w.store.update(lambda tx: tx.create(FeatureLevel(id=FeatureLevel.ID, level=V0_9)))
     assert w.running(await routed(w))[0].usual_start is None
     service = await started(w, 1, labels={HOST: "compose.test", "swarm.task.compose": "true"})
     (first,), record = w.running(service), StartRecord(2, ["0.0.0.0:9090"])

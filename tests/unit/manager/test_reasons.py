@@ -5,12 +5,10 @@ import json
 
 import pytest
 
-from swarm_agent.manager.control import levels
 from swarm_agent.manager.dispatcher import reported
 from swarm_agent.manager.predicates import is_live
 from swarm_agent.model.base import encode
 from swarm_agent.model.errors import CERTIFICATES_EXPIRED, HOST_REMOVED
-from swarm_agent.model.levels import V0_9, V0_10
 from swarm_agent.model.objects import TaskStatus
 from swarm_agent.model.specs import Placement
 from swarm_agent.model.states import TaskState
@@ -21,19 +19,12 @@ from tests.sim.simulated import simulated
 from tests.unit.manager.test_orch_dependencies import migrated, needs
 from tests.unit.manager.updates import updated
 
-at_both_levels = pytest.mark.parametrize("level", [V0_9, V0_10])
+
+def receive(status):
+    """The status as a client gets it, but with other words."""
+    return json.loads(encode(status)) | {"Message": "other words", "Err": "other words"}
 
 
-def receive(status, level):
-    """The status as a client gets it. From level 8 on, it has other words."""
-    found = json.loads(encode(status))
-    if level >= V0_10:
-        return found | {"Message": "other words", "Err": "other words"}
-    assert not {"Wait", "Waiting", "Obstacle"} & found.keys()
-    return found
-
-
-@at_both_levels
 @pytest.mark.parametrize(
     ("fields", "wait"),
     [
@@ -43,32 +34,28 @@ def receive(status, level):
     ],
 )
 @simulated
-async def test_a_task_says_what_it_waits_for(w, level, fields, wait):
-    await w.store.update(lambda tx: levels.raise_to(tx, level))
+async def test_a_task_says_what_it_waits_for(w, fields, wait):
     web = await w.create("good", 1, **fields)
     await asyncio.sleep(20)
     [task] = filter(is_live, w.tasks(web))
-    assert reasons.read_wait({"Status": receive(task.status, level)}) == wait
+    assert reasons.read_wait({"Status": receive(task.status)}) == wait
 
 
-@at_both_levels
-def test_a_host_reports_the_setup_of_data(level):
+def test_a_host_reports_the_setup_of_data():
     status = TaskStatus(state=TaskState.STARTING, message=SETTING_UP, wait=reasons.FOR_SETUP)
-    assert reasons.read_wait({"Status": receive(reported.status(status, "", level), level)}) == reasons.FOR_SETUP
+    assert reasons.read_wait({"Status": receive(reported.status(status, ""))}) == reasons.FOR_SETUP
 
 
 def test_a_host_cannot_store_any_other_word():
     assert not reported.status(TaskStatus(wait="x" * 9999), "").wait
 
 
-@at_both_levels
 @pytest.mark.parametrize("action", ["pause", "rollback"])
 @simulated
-async def test_an_update_says_that_it_waits_and_which_job_has_ended_it(w, level, action):
+async def test_an_update_says_that_it_waits_and_which_job_has_ended_it(w, action):
     def read_status():
-        return receive(w.service(web).update_status, level)
+        return receive(w.service(web).update_status)
 
-    await w.store.update(lambda tx: levels.raise_to(tx, level))
     job, web = await migrated(w, update_config=update_config(failure_action=action))
     await w.set_image(job, "dies:5")
     await w.set_image(web, "good:2")

@@ -1,10 +1,9 @@
 """Which tasks HAProxy gets, and which texts may reach it."""
 
-import msgspec
 import pytest
 from msgspec.structs import replace
 
-from swarm_agent.model.network.rows import AddressRow, EndpointRow, PortRow, encode_row, exposed_ports
+from swarm_agent.model.network.rows import AddressRow, EndpointRow, PortRow, exposed_ports
 from swarm_agent.model.objects import Network, Node
 from swarm_agent.model.routing.route_messages import HttpRoute, RouteTable, ServedCertificate
 from swarm_agent.model.routing.route_rules import ForwardAuth, RouteRules
@@ -96,8 +95,3 @@ def test_no_text_of_the_table_can_mean_something_to_haproxy(text):
     for table in tables:
         with pytest.raises(ValueError, match="invalid text"):
             syntax.check(table)
-
-
-def test_older_agents_read_rows_with_the_routers_fields():
-    older = msgspec.defstruct("Older", EndpointRow.__struct_fields__[:-3], array_like=True)
-    assert msgspec.msgpack.decode(encode_row(replace(ROW, exposed=(80,))), type=older).task_id == "t1"

@@ -13,14 +13,12 @@ from aiohttp import web
 from msgspec.structs import replace
 from rich.console import Console
 
-from swarm_agent.manager.control import levels
 from swarm_agent.manager.feeds import HostReports
 from swarm_agent.manager.routes import table
 from swarm_agent.manager.routes.certificate_loop import CertificateLoop
 from swarm_agent.manager.routes.probe import NameCheck
 from swarm_agent.manager.routes.routers import RouterStates
 from swarm_agent.manager.routes.status import route_list
-from swarm_agent.model.levels import V0_5
 from swarm_agent.model.objects import Node, Task, TaskStatus
 from swarm_agent.model.routing import http_labels, routes
 from swarm_agent.model.routing.certificates import Certificate
@@ -61,7 +59,6 @@ class Cluster:
         self.reports = HostReports()
 
     async def start(self):
-        await self.store.update(lambda tx: levels.raise_to(tx, V0_5))
         await self.set({"acme.directory": f"https://127.0.0.1:{free_port()}/dir"})  # never the public default
         self._router = await serve(self.challenge, ROUTER, self.port)
         self._unsubscribe = self.store.subscribe(lambda _: self.feed())

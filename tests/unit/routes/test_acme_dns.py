@@ -10,10 +10,8 @@ import sys
 import pytest
 from aiohttp import web
 
-from swarm_agent.manager.control import levels
 from swarm_agent.manager.routes import dns_proofs
 from swarm_agent.manager.routes.records import issuers_of
-from swarm_agent.model.levels import V0_6
 from swarm_agent.pki.dns_providers import read_options
 from swarm_client.api.errors import ClientError
 from tests.support.knot import KEY, Knot
@@ -51,7 +49,6 @@ def knot(tmp_path_factory):
 async def zones(cluster, ca, knot, monkeypatch):
     monkeypatch.setattr(dns_proofs, "SETTLE", 0)
     ca.server.texts = knot.texts
-    await cluster.store.update(lambda tx: levels.raise_to(tx, V0_6))
     await cluster.secret("dns", knot.options)
     await cluster.set({"acme.dns_provider": "ddns", "acme.dns_secret": "dns", "acme.dns_resolvers": PRIMARY})
     return knot
@@ -175,7 +172,6 @@ async def test_wrong_settings_are_refused_at_once(cluster):
     good = {"acme.dns_provider": "ddns", "acme.dns_secret": "dns"}
     with pytest.raises(ClientError, match="level"):
         await cluster.set(good)
-    await cluster.store.update(lambda tx: levels.raise_to(tx, V0_6))
     for setting, value, reason in (
         ("secret", "", r"DNS-01 .*both"),
         ("secret", "precious", "no secret"),

@@ -10,12 +10,10 @@ import pytest
 from acme import messages
 from aiohttp import web
 
-from swarm_agent.manager.control import levels
 from swarm_agent.manager.control.site_certificates import settings_of
 from swarm_agent.manager.routes import orders
 from swarm_agent.manager.routes.acme_client import AcmeClient
 from swarm_agent.manager.routes.schedule import DAY, HOUR, MINUTE
-from swarm_agent.model.levels import V0_7
 from swarm_agent.model.routing.certificates import Issuers
 from swarm_agent.pki.sites import renewal_id
 from swarm_client.api.errors import ClientError
@@ -140,7 +138,6 @@ async def test_a_challenge_that_stays_pending_is_answered_again_only_after_an_er
 
 @pytest.mark.parametrize("renewal", [False, True])
 async def test_the_reason_of_a_challenge_that_stays_processing_is_shown_while_the_order_goes_on(cluster, ca, renewal):
-    await cluster.store.update(lambda tx: levels.raise_to(tx, V0_7))
     old = await issue(cluster) if renewal else None
     pending, failing = {"status": "pending"}, {"status": "processing", "error": {"detail": "connection\nrefused"}}
 

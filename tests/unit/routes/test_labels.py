@@ -9,8 +9,8 @@ from msgspec.structs import replace
 
 from swarm_agent.manager.routes import table
 from swarm_agent.model import limits
-from swarm_agent.model.objects import FeatureLevel, Node, Service, UpdateStatus
-from swarm_agent.model.routing import certificates, route_messages, router_settings, routes
+from swarm_agent.model.objects import Service, UpdateStatus
+from swarm_agent.model.routing import route_messages, router_settings, routes
 from swarm_agent.model.session import decode_to_node, encode_message
 from swarm_client.api.errors import ClientError
 from tests.support.waiting import until
@@ -169,22 +169,6 @@ async def test_a_label_without_a_router_gives_a_warning(cluster):
             await cluster.ctl("route", *words)
     await cluster.add_router()
     assert (await cluster.declare("shop", {"host": "a.test"}))[1]["Warnings"] is None
-
-
-async def test_all_labels_need_the_feature_level(cluster):
-    await cluster.store.update(lambda tx: tx.delete(FeatureLevel, FeatureLevel.ID))
-    assert "level 3" in (await cluster.declare("shop", {"host": "a.test"}))[1]["message"]
-    assert "level 3" in (await cluster.label_node({routes.ROUTER: "true"}))[1]["message"]
-    with pytest.raises(ClientError, match="level 3"):
-        await cluster.set({"access_log": "on"})
-
-    def label(tx):  # as under an older leader; older managers would stop at the keys' kind
-        (node,) = tx.all(Node)
-        tx.update(replace(node, spec=replace(node.spec, labels={routes.ROUTER: "true"})))
-
-    await cluster.store.update(label)
-    await cluster.settle()
-    assert not cluster.store.view().all(certificates.Issuers)
 
 
 async def test_the_number_of_routes_is_limited(cluster, monkeypatch):

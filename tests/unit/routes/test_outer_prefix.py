@@ -2,17 +2,13 @@
 
 import re
 
-import msgspec
 import pytest
 
-from swarm_agent.manager.control import levels
-from swarm_agent.manager.routes.table import route_table
-from swarm_agent.model.levels import V0_7, V0_8
 from swarm_agent.model.routing import guard_cover
 from swarm_agent.model.routing.guard_bypasses import inner_routes, other_names
 from swarm_agent.model.routing.routes import read_routing
 from tests.unit.routes.test_guard_bypasses import ways
-from tests.unit.routes.test_rules import add_router, full, table_of
+from tests.unit.routes.test_rules import full
 
 APP = "host=a.test path=/app strip_path=true routes.in.path=/app/admin/x"
 MIDDLE = "routes.mid.path=/app/admin routes.mid"
@@ -54,16 +50,3 @@ def test_warnings_follow_the_path_that_the_task_gets():
     (warning,) = guard_cover.warnings(read_routing(closed))
     assert re.search(r"guards .*a\.test/admin .* a\.test/app/admin/x,", warning)
     assert guard_cover.warnings(read_routing(parse_labels(f"{APP} allow=10.0.0.1 routes.in.allow=none"))) == []
-
-
-async def test_below_level_6_the_table_is_that_of_release_0_7(cluster):
-    await add_router(cluster, level=V0_7)
-    labels = parse_labels(f"{GUARDED} routes.plain.path=/app/plain")
-    warnings = (await cluster.declare("shop", labels))[1]["Warnings"]
-    assert re.search(r"a\.test/app/admin/x .*upgraded.*strip_path", warnings[0])
-    routes = msgspec.to_builtins(route_table(cluster.store.view()).routes)
-    assert [route.get("Rules") for route in routes] == [{"StripPath": True}, {"Allow": ("10.0.0.1/32",)}, None]
-
-    await cluster.store.update(lambda tx: levels.raise_to(tx, V0_8))
-    assert [route.stripped_prefix for route in table_of(cluster).routes] == ["/app"] * 3
-    assert not (await cluster.declare("shop", labels))[1].get("Warnings")

@@ -2,12 +2,9 @@
 
 import re
 
-import msgspec
 import pytest
-from msgspec.structs import replace
 
 from swarm_agent.manager.routes.table import route_table
-from swarm_agent.model.objects import FeatureLevel
 from swarm_agent.model.routing import guard_cover, route_messages, routes
 from swarm_agent.model.routing.route_rules import read_users
 from swarm_agent.model.session import decode_to_node, encode_message
@@ -25,11 +22,6 @@ def full(labels):
 
 def publishing(published, target):
     return {"EndpointSpec": {"Ports": [{"PublishedPort": published, "TargetPort": target}]}}
-
-
-async def add_router(cluster, level=4):
-    await cluster.store.update(lambda tx: tx.update(replace(tx.get(FeatureLevel, FeatureLevel.ID), level=level)))
-    await cluster.add_router()
 
 
 def table_of(cluster):
@@ -107,7 +99,7 @@ def test_users_are_read_as_editors_save_them_and_errors_quote_nothing():
 
 
 async def test_users_come_from_a_secret_that_stays_while_a_label_names_it(cluster):
-    await add_router(cluster)
+    await cluster.add_router()
     labels = full({"routes.a.path": "/admin", "routes.a.basic_auth": "users"}) | STACK
     assert re.search(r"basic_auth: .*no secret users", (await cluster.declare("shop", labels))[1]["message"])
     await cluster.secret("app_broken", "garbage")
@@ -129,7 +121,7 @@ async def test_users_come_from_a_secret_that_stays_while_a_label_names_it(cluste
 
 
 async def test_forward_auth_leads_only_to_a_routed_port_and_prefers_the_own_stack(cluster):
-    await add_router(cluster)
+    await cluster.add_router()
     await cluster.service("shop", host="a.test", forward_auth="http://login:9091/verify", **STACK)
     assert re.search(r"forward_auth: .*no service login", cluster.route("a.test").problems[0])
     await cluster.service("login", host="b.test", port="9091")
@@ -142,7 +134,7 @@ async def test_forward_auth_leads_only_to_a_routed_port_and_prefers_the_own_stac
 
 
 async def test_bypasses_of_a_guard_are_refused_or_named(cluster):
-    await add_router(cluster)
+    await cluster.add_router()
     guarded = full({"allow": "10.0.0.1", "port": "3000"})
     assert re.search(r"port 80 .*guard", (await cluster.declare("shop", guarded, **publishing(80, 3000)))[1]["message"])
     assert "port 3000" in (await cluster.declare("shop", guarded, **publishing(81, 3000)))[1]["message"]
@@ -157,14 +149,14 @@ async def test_bypasses_of_a_guard_are_refused_or_named(cluster):
 
 
 async def test_the_client_learns_that_a_stripped_route_closes_another(cluster):
-    await add_router(cluster)
+    await cluster.add_router()
     admin = {"routes.a.path": "/admin", "routes.a.strip_path": "true", "routes.a.allow": "10.0.0.1"}
     (warning,) = (await cluster.declare("shop", full(admin)))[1]["Warnings"]
     assert re.search(r"^service shop: .*guards .*a\.test/admin .* a\.test/,", warning)
 
 
 async def test_a_service_that_publishes_a_routers_port_is_an_own_proxy(cluster):
-    await add_router(cluster)
+    await cluster.add_router()
     assert re.search(r"send_proxy .*port 443", (await cluster.declare("edge", {"send_proxy": "true"}))[1]["message"])
     spec = {**publishing(443, 8443), "Mode": {"Replicated": {"Replicas": 0}}}
     _, answer = await cluster.declare("edge", {"send_proxy": "true"}, **spec)
@@ -172,32 +164,3 @@ async def test_a_service_that_publishes_a_routers_port_is_an_own_proxy(cluster):
     assert table_of(cluster).own_proxies == (route_messages.OwnProxy(answer["ID"], "edge", 443, send_proxy=True),)
     assert table_of(cluster).stopped == (answer["ID"],)
     assert "port 443 go to edge" in await cluster.ctl("route", "ls")
-
-
-async def test_below_level_4_no_router_gets_a_route_with_rules(cluster):
-    await add_router(cluster, level=3)
-    for labels in ({"allow": "10.0.0.1"}, {"protocol": "https"}, {"routes.a.path": "/a"}):
-        assert "level 4" in (await cluster.declare("shop", full(labels)))[1]["message"]
-    assert "level 4" in (await cluster.declare("edge", {}, **publishing(80, 80)))[1]["message"]
-    await cluster.service("shop", host="a.test")
-    await store_labels(cluster, "shop", full({"allow": "10.0.0.1"}))
-    assert table_of(cluster).routes == ()
-    assert "level 4" in cluster.route("a.test").problems[0]
-
-
-async def test_sign_in_pages_and_preflights_need_level_5(cluster):
-    await add_router(cluster)
-    for more in ({"forward_auth_sign_in": "/in"}, {"routes.a.path": "/a", "routes.a.pass_preflight": "true"}):
-        _, answer = await cluster.declare("shop", full({"forward_auth": "login"} | more))
-        assert "level 5" in answer["message"]
-    await cluster.service("shop", host="a.test", forward_auth="login")
-    assert list(msgspec.to_builtins(route_table(cluster.store.view()).routes[0].rules)) == ["ForwardAuth"]
-
-
-async def test_below_level_4_the_table_has_only_what_release_0_5_writes(cluster):
-    """Managers of both releases compare a router's digest with their own, and an upgrade waits until they agree."""
-    await add_router(cluster, level=3)
-    await cluster.declare("shop", full({"protocol": "http"}), Mode={"Replicated": {"Replicas": 0}})
-    table = msgspec.to_builtins(route_table(cluster.store.view()))
-    assert table.keys() <= {"Digest", "Routes", "Certificates", "Thumbprint"}
-    assert list(table["Routes"][0]) == ["Host", "Path", "ServiceID", "ServiceName"]

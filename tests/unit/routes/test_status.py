@@ -6,10 +6,8 @@ import re
 import pytest
 from msgspec.structs import replace
 
-from swarm_agent.manager.control import levels
 from swarm_agent.manager.routes.probe import PortAnswer, judge
 from swarm_agent.manager.routes.table import route_table
-from swarm_agent.model.levels import V0_6
 from swarm_agent.model.objects import Cluster, Network, NetworkAttachment, Node, Service, Task
 from swarm_agent.model.report.host_use import ADDRESS, HostUse
 from swarm_agent.model.routing import router_settings, routes
@@ -192,14 +190,12 @@ def test_the_verdict_names_the_address_that_is_wrong(answers, misdirected, doubt
     ("trusted", "warns"), [("0.0.0.0/0", True), ("10.0.0.1,2000::/3", True), ("10.0.0.0/8,fc00::/7", False)]
 )
 async def test_trust_in_every_client_gets_a_warning(cluster, trusted, warns):
-    await cluster.store.update(lambda tx: levels.raise_to(tx, V0_6))
     await cluster.declare("office", {"host": "a.test", "allow": "192.0.2.1"})
     told = await cluster.ctl("route", "set", f"trusted_proxies={trusted}")
     assert ["any address" in text for text in (told, " ".join(cluster.route("a.test").warnings))] == [warns, warns]
 
 
 async def test_a_router_that_is_out_of_reach_may_lack_a_guard(cluster, shop):
-    await cluster.store.update(lambda tx: levels.raise_to(tx, V0_6))
     await cluster.declare("office", {"host": "b.test", "allow": "192.0.2.1"})
     lost = node("far", "10.1.1.9")
     await cluster.store.update(lambda tx: tx.create(replace(lost, status=replace(lost.status, state="down"))))

@@ -3,9 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from swarm_agent.manager.control import levels
 from swarm_agent.manager.orchestrator.tasks import new_task
-from swarm_agent.model.levels import V0_9
 from swarm_agent.model.objects import AnswerCheck, CheckState, Service, TaskStatus, UpdateStatus
 from swarm_agent.model.states import TaskState
 
@@ -27,7 +25,6 @@ async def change(cluster, name, **fields):
 
 @pytest.fixture
 async def web(cluster):
-    await cluster.store.update(lambda tx: levels.raise_to(tx, V0_9))
     await cluster.add_router()
     await cluster.secret("staff", f"ann:$2y$05${'a' * 53}")
     assert (await cluster.declare("web", {"host": "a.test", "basic_auth": "staff", **COMPOSE}))[0] == 201

@@ -4,7 +4,6 @@ import pytest
 from msgspec.structs import replace
 
 from swarm_agent.manager.volumes.reports import bounded
-from swarm_agent.model.levels import V0_8, V0_9
 from swarm_agent.model.volume.volume_api import VolumeInfo
 from swarm_agent.model.volume.volume_messages import ForeignWriter, Found, VolumeReport
 from swarm_agent.status.writers import find_problems
@@ -33,6 +32,6 @@ def test_the_only_writer_of_a_volume_without_services_is_no_problem():
     assert find_problems(VolumeInfo(writers={"host2": [ForeignWriter("db", runs=True)]})) == []
 
 
-def test_writers_are_stored_from_their_level_on_and_are_limited():
+def test_writers_are_limited():
     report = VolumeReport([Found("rows", writers=[ForeignWriter("old")] * 100)])
-    assert [len(bounded(report, level).volumes[0].writers) for level in (V0_8, V0_9)] == [0, 3]
+    assert len(bounded(report).volumes[0].writers) == 3

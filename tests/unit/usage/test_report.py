@@ -5,7 +5,7 @@ from msgspec.structs import replace
 
 from swarm_agent.manager.loss.report import predict
 from swarm_agent.manager.loss.simulation import copy_of
-from swarm_agent.model.objects import FeatureLevel, Node
+from swarm_agent.model.objects import Node
 from swarm_agent.model.service.depends_on import STACK
 from swarm_agent.model.service.ends import EndCause, EndFacts, EndRecord
 from swarm_agent.model.specs import Limits, ResourceRequirements
@@ -156,7 +156,7 @@ def test_advice_names_a_peak_near_its_limit_but_not_file_cache_and_a_disk_that_f
     ],
 )
 def test_the_loss_of_a_host_counts_the_measured_memory_of_tasks_without_reservations(others, expected):
-    objects = [*NODES, FeatureLevel(id=FeatureLevel.ID, level=8), *running("web", "a")]
+    objects = [*NODES, *running("web", "a")]
     measured = {
         "a": HostUsage(1100 * MIB, tasks={"shop_web-task": TaskUse(1000 * MIB, 0, 0)}),
         "b": others,

@@ -13,7 +13,7 @@ import pytest
 
 from swarm_agent.system.engine import EngineRefusal
 from swarm_agent.volumes.engine_volumes import HOLDER_LABEL, EngineVolumes
-from swarm_agent.volumes.holder import HolderContainer, sleeper
+from swarm_agent.volumes.holder import HolderContainer
 from swarm_agent.worker.container_config import NODE_ID_LABEL, TASK_ID_LABEL
 from swarm_agent.worker.content import COPY_OF, HOLDS, ContentCopies
 from swarm_agent.worker.engine_calls import Engine
@@ -21,8 +21,6 @@ from tests.support.private_engine import IMAGE, PrivateEngine, missing
 from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.skipif(bool(missing()), reason=missing())
-
-BEFORE_0_7 = {"Entrypoint": None, "Cmd": ["/bin/sleep", "infinity"]}
 
 
 @pytest.fixture(scope="module")
@@ -50,27 +48,23 @@ def terminate_the_only_container(daemon: PrivateEngine) -> None:
     eventually(lambda: not daemon.docker("ps", "-q"), 10)
 
 
-async def test_an_older_holder_of_volumes_is_replaced_by_one_that_ends_at_sigterm(daemon, engine) -> None:
-    mount = {"Type": "volume", "Source": "data", "Target": "/held/data"}
-    body = sleeper(IMAGE, {HOLDER_LABEL: "true"}, [mount]) | BEFORE_0_7
-    await engine.start(await engine.create("swarm-volumes-holder-00", body))
+async def test_a_holder_of_volumes_stays_and_ends_at_sigterm(daemon, engine) -> None:
+    await HolderContainer(engine).change(lambda held: {"data"})
+    first = daemon.docker("ps", "-q", "--filter", "volume=data")
     await HolderContainer(engine).change(lambda held: held)
-    renewed = daemon.docker("ps", "-q", "--filter", "volume=data")
-    await HolderContainer(engine).change(lambda held: held)
-    assert daemon.docker("ps", "-q") == renewed != ""
+    assert daemon.docker("ps", "-q") == first != ""
     terminate_the_only_container(daemon)
 
 
-async def test_an_older_holder_of_content_is_replaced_by_one_that_ends_at_sigterm(daemon, engine) -> None:
+async def test_a_holder_of_content_stays_and_ends_at_sigterm(daemon, engine) -> None:
     async def present(_: str) -> str:
         return IMAGE
 
-    await engine.start(await engine.create("swarm-content-holder-00", sleeper(IMAGE, {HOLDS: IMAGE}, []) | BEFORE_0_7))
     copies = ContentCopies(engine, list, present)
-    await copies.renew_holders()
-    renewed = daemon.docker("ps", "-q", "--filter", f"label={HOLDS}={IMAGE}")
     await copies.hold_if_present(IMAGE)
-    assert daemon.docker("ps", "-q") == renewed != ""
+    first = daemon.docker("ps", "-q", "--filter", f"label={HOLDS}={IMAGE}")
+    await copies.hold_if_present(IMAGE)
+    assert daemon.docker("ps", "-q") == first != ""
     terminate_the_only_container(daemon)
 
 
@@ -150,5 +144,5 @@ async def test_a_container_that_ended_while_the_engine_could_not_write_uses_no_v
 
 async def test_a_container_that_was_reading_listings_at_a_crash_is_removed(daemon, engine) -> None:
     await engine.create("swarm-copy-00", {"Image": IMAGE, "Cmd": ["none"], "Labels": {COPY_OF: "listings"}})
-    await ContentCopies(engine, list, None).renew_holders()
+    await ContentCopies(engine, list, None).remove_readers()
     assert not daemon.docker("ps", "-aq")

@@ -2,15 +2,11 @@
 
 import random
 
-from msgspec.structs import replace
-
-from swarm_agent.manager.control import levels
 from swarm_agent.manager.proofs import schedule
 from swarm_agent.manager.proofs.loop import ProofLoop
 from swarm_agent.manager.proofs.orders import orders_for
 from swarm_agent.model.backup.proof_messages import ProofOrders
-from swarm_agent.model.levels import V0_7
-from swarm_agent.model.objects import AgentDescription, Node
+from swarm_agent.model.objects import Node
 from tests.unit.backups.bench import V1, Bench, new_bench
 
 
@@ -26,15 +22,8 @@ class BothLoops:
 class ProofBench(Bench):
     @classmethod
     async def new(cls):
-        def upgrade(tx):
-            for node in tx.all(Node):
-                about = replace(node.description, agent=AgentDescription(feature_level=V0_7))
-                tx.update(replace(node, description=about))
-            levels.raise_to(tx, V0_7)
 
-        bench = await new_bench(cls)
-        await bench.store.update(upgrade)
-        return bench
+        return await new_bench(cls)
 
     def new_leader(self):
         super().new_leader()

@@ -25,16 +25,13 @@ from swarm_agent.backups.errors import BackupError
 from swarm_agent.backups.restic import Restic
 from swarm_agent.backups.scratch.reads import HostReads
 from swarm_agent.backups.scratch.starts import ProofTools
-from swarm_agent.manager.control import levels
 from swarm_agent.model.backup.backup_messages import Access
-from swarm_agent.model.levels import V0_8
 from swarm_agent.model.objects import ManagerStatus, Node
 from swarm_agent.system.engine import connect
 from swarm_agent.worker.files import FileStore
 from swarm_cli import swarmctl
 from swarm_client.api.client import Client
 from swarm_client.api.errors import ClientError
-from swarm_client.resources import volumes
 from tests.support import quick_restic, s3, sftp
 from tests.support.backup_hosts import BackupCluster
 from tests.support.volume_hosts import path_with_oldest_rsync
@@ -103,8 +100,6 @@ async def site(bench, engine, tmp_path, monkeypatch, request, capfd):  # noqa: F
     (tmp_path / "restic").chmod(0o755)
     monkeypatch.setenv("PATH", path_with_oldest_rsync(tmp_path))
     monkeypatch.setenv("HOME", str(tmp_path))
-    monkeypatch.setattr(volumes, "read_feature_level", lambda client: V0_8)
-    await bench.store.update(lambda tx: levels.raise_to(tx, V0_8))
     await bench.change(Node, "host3", manager_status=ManagerStatus())
     async with contextlib.AsyncExitStack() as parts:
         site = Site(bench, engine.client, tmp_path)
@@ -248,12 +243,9 @@ async def test_the_off_site_copy_on_sftp(site, tmp_path, tmp_path_factory):
             await fetch_state("2 days ago", tmp_path / "state")
 
 
-async def test_a_restore_takes_a_time_and_an_older_cluster_refuses_only_reads(site, monkeypatch):
+async def test_a_restore_takes_a_time(site):
     await site.bench.service("db", repository="cluster")
     saved = await site.back_up()
-    monkeypatch.setattr(volumes, "read_feature_level", lambda client: V0_8 - 1)
-    with pytest.raises(ClientError, match=r"release 0\.8"):
-        await site.run("volume", "files", "db")
     with pytest.raises(ClientError, match="nothing was changed"):
         await site.run("volume", "restore", "db", "today")
     assert f"is {saved.id[:8]} of" in site.capture.readouterr().out

@@ -63,7 +63,7 @@ def test_a_host_without_tasks_is_tested_last_and_only_through_the_mesh():
     assert {path: it.used for path, it in targets(tables, plan(tables, FACTS), ROWS).items()} == {MESH: False}
 
 
-def test_an_older_agent_gets_modest_packets_and_no_ping():
+def test_a_host_without_a_row_gets_modest_packets_and_no_ping():
     assert probed(cluster("back"), rows={}) == {MESH: (4789, MODEST + 50, "")}
 
 

@@ -40,6 +40,16 @@
       ignore_unreachable: true
       register: manager_outside
 
+    - name: Check that the cluster is not too old
+      ansible.builtin.assert:
+        that: manager_level | length == 0
+        fail_msg: "{{ manager_level }}"
+        quiet: true
+      run_once: true
+      any_errors_fatal: true
+      vars:
+        manager_level: "{{ dict(manager_names | zip(manager_states)) | swarm.cluster.level_refusal }}"
+
     - name: Group managers by whether they are active
       ansible.builtin.add_host:
         name: "{{ item }}"

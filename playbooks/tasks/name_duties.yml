@@ -11,8 +11,6 @@
   swarm.cluster.swarm_duty_info:
     of: host
     since: "{{ upgrade_of_cluster.since }}"
-    tools: "{{ swarm_agent_tools }}"
-    agent_home: "{{ swarm_agent_home }}"
   register: upgrade_of_host
 
 - name: Show the duties

@@ -2,6 +2,19 @@
 - name: Read facts about the host
   ansible.builtin.import_tasks: facts.yml
 
+- name: Read the feature level from managers outside of this run
+  swarm.cluster.swarm_info:
+  delegate_to: "{{ item }}"
+  loop: "{{ groups['managers'] | default([]) | difference(ansible_play_hosts_all + groups['replace_leaving'] | default([])) }}"
+  run_once: true
+  check_mode: true  # a manager may have no agent yet
+  ignore_errors: true  # a failure has the level too
+  ignore_unreachable: true
+  register: preflight_outside
+
+- name: Check the feature levels
+  ansible.builtin.import_tasks: level.yml
+
 # `hostvars` lacks the role's defaults, so it tells a forgotten variable from an order.
 - name: Keep a router that the inventory does not mention  # noqa: var-naming[no-role-prefix]
   ansible.builtin.set_fact:
@@ -31,16 +44,6 @@
     quiet: true
   run_once: true
   any_errors_fatal: true
-
-- name: Check that the agent is not too old for the cluster
-  ansible.builtin.assert:
-    that: preflight_level | length == 0
-    fail_msg: "{{ preflight_level }}"
-    quiet: true
-  run_once: true
-  any_errors_fatal: true
-  vars:
-    preflight_level: "{{ preflight_facts | swarm.cluster.level_refusal(swarm_agent_archive or role_path ~ '/../../agent') }}"
 
 - name: Check your own root certificate
   ansible.builtin.import_role:

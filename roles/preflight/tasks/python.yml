@@ -17,3 +17,6 @@
 
 - name: Read the facts that need Python
   ansible.builtin.import_tasks: facts.yml
+
+- name: Check the feature levels that these facts tell
+  ansible.builtin.import_tasks: level.yml

@@ -12,7 +12,6 @@ from pathlib import Path
 
 import pytest
 from ansible_collections.swarm.cluster.plugins.module_utils import agent_python
-from ansible_collections.swarm.cluster.plugins.module_utils.agent_units import ACTIVATION
 from ansible_collections.swarm.cluster.plugins.module_utils.agenthome import Home
 
 from agent import package
@@ -107,11 +106,6 @@ def test_the_archive_contains_the_licences_of_the_agent_and_its_web_page(archive
             ("swarm_agent/webui/static/terminal.js", b"Permission is hereby granted"),
         ]:
             assert text in tar.extractfile(own[name]).read(), name
-
-
-def test_the_archive_has_the_file_that_installed_units_look_for(archive: Path) -> None:
-    with tarfile.open(archive) as tar:
-        assert ACTIVATION.partition("site-packages/")[2] in tar.getnames()
 
 
 def test_the_archive_contains_bytecode_and_is_built_once(archive: Path) -> None:

@@ -51,7 +51,7 @@ def nodes() -> list[dict[str, Any]]:
             "id": host["node"], "hostname": host["hostname"], "address": host["hostname"], "role": host["role"],
             "availability": "active", "state": "down" if host["dead"] else "ready", "leader": False,
             "reachability": "reachable" if host["role"] == "manager" else "", "labels": {},
-            "message": "", "agent": "0.5.0", "feature_level": 3, **host.get("summary", {}),
+            "message": "", "agent": "0.10.0", "feature_level": 8, **host.get("summary", {}),
         }
         for host in hosts
         if host["node"]
@@ -68,6 +68,7 @@ def swarm_host_facts(name: str, host: dict[str, Any], arguments: dict[str, Any])
     listed = nodes() if host["role"] == "manager" else []
     member = {"address": address, "data_path": address, "nodes": listed} if host["node"] else {}
     facts |= {"address_candidates": candidates, "reached_by": hint, "membership": member}
+    facts |= {"manager": bool(arguments.get("manager")), "feature_level": host.get("level", 0)}
     facts["data_path_address"] = arguments["data_path_address"]
     own = [entry for entry in facts.get("findings", []) if not Path(entry.get("interpreter", "/none")).exists()]
     return {"ansible_facts": {"swarm_host": {**facts, "findings": own + ([problem] if problem else [])}}}
@@ -102,7 +103,7 @@ def swarm_info(name: str, host: dict[str, Any], arguments: dict[str, Any]) -> di
     return {
         "local_state": "active" if host["node"] else "inactive", "control_available": manager, "node_id": host["node"],
         "cluster_id": "c1" if manager else "", "node_ids": [node["id"] for node in found], "nodes": found,
-        "services": [], **host.get("info", {}),
+        "services": [], "feature_level": host.get("level", 0), **host.get("info", {}),
     }  # fmt: skip
 
 
@@ -175,7 +176,7 @@ def swarm_problem_info(name: str, host: dict[str, Any], arguments: dict[str, Any
 
 def swarm_duty_info(name: str, host: dict[str, Any], arguments: dict[str, Any]) -> dict[str, Any]:
     """Return the host's `cluster_duties` or `host_duties`."""
-    return {"since": arguments.get("since", "0.8"), "duties": host.get(f"{arguments.get('of', 'cluster')}_duties", [])}
+    return {"since": arguments.get("since", "0.10"), "duties": host.get(f"{arguments.get('of', 'cluster')}_duties", [])}
 
 
 def swarm_export_info(name: str, host: dict[str, Any], arguments: dict[str, Any]) -> dict[str, Any]:

@@ -1,11 +1,12 @@
 ---
 DOCUMENTATION:
   name: level_refusal
-  short_description: Tell whether an agent is too old for the hosts' cluster
+  short_description: Tell whether the hosts' cluster or an agent is too old
   version_added: 0.5.0
   author: swarm.cluster contributors (@swarm-cluster)
   description:
     - A cluster refuses an agent below its feature level, so playbooks must not install one.
+    - A cluster that is older than release 0.10.0 must be upgraded with that release first.
   positional: _input, agent
   options:
     _input:
@@ -13,9 +14,9 @@ DOCUMENTATION:
       type: dict
       required: true
     agent:
-      description: The agent's archive or source folder on the controller.
+      description: The agent's archive or source folder on the controller. If empty, only the cluster is checked.
       type: str
-      required: true
+      default: ""
 
 EXAMPLES: |
   refusal: "{{ {'host1': ansible_facts['swarm_host']} | swarm.cluster.level_refusal(swarm_agent_archive) }}"

@@ -4,19 +4,14 @@
 """The agent's service and the socket unit that holds its API socket.
 
 Containers mount the socket's inode, so the socket unit restarts only when it must. The service pulls it in through a
-drop-in, which also applies to a user's own unit and to the unit that the playbooks of an older release write.
-
-Agents of older releases bind the socket themselves, and refuse to start while something listens there. The drop-in
-removes the path for them. They do not take stored descriptors either, so a change from or to them stops both units.
+drop-in, which also applies to a user's own unit.
 """
 
 from __future__ import annotations
 
 import contextlib
-import glob
 import os
 import re
-import shlex
 from typing import Any
 
 from .swarm_client.rules.hosts import NO_PYTHON
@@ -28,8 +23,6 @@ UNIT_FILE = f"/etc/systemd/system/{SERVICE}"
 SOCKET_FILE = f"/etc/systemd/system/{SOCKET_UNIT}"
 DROP_IN_FILE = f"{UNIT_FILE}.d/socket.conf"
 ENGINE_DROP_IN_FILE = "/etc/systemd/system/docker.service.d/swarm-shutdown.conf"
-ACTIVATION = "lib/python*/site-packages/swarm_agent/activation.py"
-"""Exists in the folder of each version that takes its socket from systemd."""
 
 HOMES = ("/home/", "/root/", "/run/user/")
 """What ProtectHome hides."""
@@ -63,8 +56,6 @@ After={socket_unit}
 After=swarm-router.service
 
 [Service]
-# An agent of an older release binds the socket itself.
-ExecStartPre=/bin/sh -c {script}
 # The agent's Python is gone. `systemctl status` keeps showing that, and the next client tries again.
 RestartPreventExitStatus={no_python}
 {access}"""
@@ -82,10 +73,7 @@ def files(unit: str, home: str, path: str, group: str, writable: list[str]) -> d
 
     `unit` is the service's text. `path` and `group` describe the socket. The agent may write the `writable` folders.
     """
-    script = f"test -e {shlex.quote(home)}/current/{ACTIVATION} || rm -f {shlex.quote(path)}"
-    drop_in = DROP_IN_TEXT.format(
-        socket_unit=SOCKET_UNIT, script=_argument(script), no_python=NO_PYTHON, access=_access(writable)
-    )
+    drop_in = DROP_IN_TEXT.format(socket_unit=SOCKET_UNIT, no_python=NO_PYTHON, access=_access(writable))
     return {
         UNIT_FILE: unit.rstrip("\n") + "\n",
         DROP_IN_FILE: drop_in,
@@ -114,11 +102,6 @@ def _quoted(text: str) -> str:
 def _argument(text: str) -> str:
     """Quote one argument of a command in a unit file."""
     return _quoted(text).replace("$", "$$")
-
-
-def takes_socket(home: str, version: str) -> bool:
-    """Whether this installed version takes its socket from systemd."""
-    return bool(version and glob.glob(os.path.join(glob.escape(os.path.join(home, version)), ACTIVATION)))
 
 
 class AgentUnits:

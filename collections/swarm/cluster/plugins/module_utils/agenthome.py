@@ -8,6 +8,7 @@ from __future__ import annotations
 import configparser
 import glob
 import hashlib
+import json
 import os
 import platform
 import shutil
@@ -59,7 +60,7 @@ class Home:
         """
         if checksum is not None:
             with open(archive, "rb") as file:
-                found = hashlib.sha256(file.read()).hexdigest()
+                found = hashlib.file_digest(file, "sha256").hexdigest()
             if found != checksum:
                 self.module.fail_json(msg=f"The archive {archive} has the checksum {found}, not {checksum}.")
         target = os.path.join(self.path, version)
@@ -99,7 +100,7 @@ class Home:
             file.flush()
             command = [os.path.join(self.path, version, "bin", COMMANDS[0]), "--check", "--config", file.name]
             code, _output, errors = self.module.run_command(command)
-        if not code or "unrecognized arguments: --check" in errors:  # an older release cannot check
+        if not code:
             return ""
         return errors.strip().removeprefix("swarm-agent: ").replace(file.name, name) or f"exit code {code}"
 
@@ -196,14 +197,7 @@ def toml(settings):
     """Render flat settings as TOML. Raises ValueError for values that are not strings, numbers or booleans."""
     lines = ["# Settings of the agent on this host. Written by the module swarm_agent."]
     for key, value in sorted(settings.items()):
-        if isinstance(value, bool):
-            text = "true" if value else "false"
-        elif isinstance(value, (int, float)):
-            text = str(value)
-        elif isinstance(value, str):
-            escaped = value.replace("\\", "\\\\").replace('"', '\\"').replace("\n", "\\n")
-            text = f'"{escaped}"'
-        else:
+        if not isinstance(value, (str, int, float)):
             raise ValueError(f"setting {key}: {value!r} is not a string, number or boolean")
-        lines.append(f"{key} = {text}")
+        lines.append(f"{key} = {json.dumps(value, ensure_ascii=False)}")  # TOML writes these as JSON does
     return "\n".join(lines) + "\n"

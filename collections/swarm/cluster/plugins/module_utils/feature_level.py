@@ -10,15 +10,19 @@ import json
 import os
 import re
 import tarfile
-from collections.abc import Mapping
+from typing import Any
+
+from .swarm_client.rules.levels import OLDEST
 
 LEVELS = "swarm_agent/model/levels.py"
-"""Has the line `CURRENT = N`, from release 0.5 on."""
-SIGNATURES = "swarm_agent/pki/row_signatures.py"
-"""Exists from release 0.4 on."""
+"""Has the line `CURRENT = N`."""
+UNNUMBERED = 1
+"""Stands for the releases before 0.5, which lack that file and store no level."""
 SHIPPED = "archives.json"
 """The collection's tarball has this list of built agents instead of the sources. All have the same level."""
-V0_3, V0_4 = 1, 2
+COMMAND = "/usr/local/bin/swarm-agent"
+"""Links into the active version's folder, whatever the agent's home is."""
+CONFIG = "/etc/swarm-agent/agent.toml"
 
 
 def of_agent(path: str) -> int:
@@ -26,21 +30,17 @@ def of_agent(path: str) -> int:
     if shipped := _text(os.path.join(path, SHIPPED)):
         return of_agent(os.path.join(path, next(iter(json.loads(shipped).values()))["archive"]))
     if os.path.isdir(path):
-        present = [name for name in (LEVELS, SIGNATURES) if os.path.exists(os.path.join(path, name))]
-        return _level({name: _text(os.path.join(path, name)) for name in present})
-    found = {}
+        return _parse_level(_text(os.path.join(path, LEVELS)))
     with tarfile.open(path) as archive:
         for member in archive:
-            name = os.path.normpath(member.name)
-            if name in (LEVELS, SIGNATURES) and (file := archive.extractfile(member)):
-                found[name] = file.read().decode()
-    return _level(found)
+            if os.path.normpath(member.name) == LEVELS and (file := archive.extractfile(member)):
+                return _parse_level(file.read().decode())
+    return UNNUMBERED
 
 
-def _level(files: Mapping[str, str]) -> int:
-    if line := re.search(r"^CURRENT = (\d+)$", files.get(LEVELS, ""), re.MULTILINE):
-        return int(line[1])
-    return V0_4 if SIGNATURES in files else V0_3
+def _parse_level(source: str) -> int:
+    line = re.search(r"^CURRENT = (\d+)$", source, re.MULTILINE)
+    return int(line[1]) if line else UNNUMBERED
 
 
 def of_installed(folder: str) -> int:
@@ -49,19 +49,37 @@ def of_installed(folder: str) -> int:
     return of_agent(packages[0]) if packages else 0
 
 
-def of_cluster(current: str = "/opt/swarm-agent/current", config: str = "/etc/swarm-agent/agent.toml") -> int:
-    """The level of this host's cluster; 0 outside a cluster. `current` is the folder of the active version."""
-    own = re.search(r"""^state_dir *= *["'](.*)["']""", _text(config), re.MULTILINE)
+def read_setting(name: str, default: str, config: str = CONFIG) -> str:
+    """Return a path from the agent's settings. The preflight runs this on Python 3.9 too, which lacks tomllib."""
+    found = re.search(rf"""^{name} *= *["'](.*)["']""", _text(config), re.MULTILINE)
+    return found[1] if found else default
+
+
+def read_saved_state(config: str = CONFIG) -> dict[str, Any] | None:
+    """Return the agent's state.json; None outside a cluster."""
+    path = os.path.join(read_setting("state_dir", "/var/lib/swarm-agent", config), "state.json")
     try:
-        state = json.loads(_text(os.path.join(own[1] if own else "/var/lib/swarm-agent", "state.json")))
+        return dict(json.loads(_text(path)))
     except ValueError:  # no state, or a damaged one, which the agent reports
+        return None
+
+
+def of_cluster(command: str = COMMAND, config: str = CONFIG) -> int:
+    """The level of this host's cluster, as far as the host's files tell; 0 outside a cluster, or if they do not."""
+    if (state := read_saved_state(config)) is None:
         return 0
-    # Release 0.4 stores no level, but its cluster cuts off an agent of 0.3.
-    return int(state.get("level") or (V0_4 if of_installed(current) == V0_4 else V0_3))
+    stored = int(state.get("level") or 0)
+    installed = of_installed(os.path.dirname(os.path.dirname(os.path.realpath(command))))
+    if stored < OLDEST < installed:
+        return 0  # such an agent raises an older state to OLDEST
+    # Before its first session, an agent has stored no level. But no cluster is above one of its agents.
+    return stored or (installed if installed < OLDEST else 0)
 
 
 def refusal(agent: int, cluster: int) -> str:
     """Why an agent of that level may not be installed; "" if it may."""
+    if agent < OLDEST:
+        return "The agent to install is older than release 0.10.0, which is not supported. Check swarm_agent_archive."
     if agent >= cluster:
         return ""
     return (

@@ -6,11 +6,10 @@
 from __future__ import annotations
 
 import contextlib
-import json
-import os
 import re
 
 from . import firewall_hosts, hostfacts
+from .feature_level import read_saved_state, read_setting
 from .swarm_client.api.answers import Json
 from .swarm_client.api.client import SOCKET, Client
 from .swarm_client.api.errors import ClientError
@@ -18,7 +17,6 @@ from .swarm_client.operations.encryption import read_stored_setting
 from .swarm_client.resources.cluster import node_summary
 from .swarm_client.rules import address_choice
 
-_CONFIG = "/etc/swarm-agent/agent.toml"
 _TUNNELS = ("wireguard", "tun", "ipip", "gre", "dummy")
 _TO_GUESTS = ("veth", "tun", "dummy")
 _PATIENCE = 5  # seconds for the list of nodes; a manager without a quorum may not answer
@@ -33,18 +31,9 @@ def unwired_links(links: list[Json]) -> set[str]:
     }
 
 
-def _setting(name: str, default: str) -> str:
-    found = re.search(rf"""^{name} *= *["'](.*)["']""", hostfacts.contents(_CONFIG), re.MULTILINE)
-    return found[1] if found else default
-
-
 def membership() -> Json:
     """The addresses that this host has in its cluster, and the nodes if it can list them. Empty outside a cluster."""
-    path = os.path.join(_setting("state_dir", "/var/lib/swarm-agent"), "state.json")
-    try:
-        state = json.loads(hostfacts.contents(path))
-    except ValueError:  # no state, or a damaged one, which the agent reports
-        return {}
+    state = read_saved_state() or {}
     if state.get("clone") or not state.get("advertise"):
         return {}
     found = {"address": state["advertise"], "data_path": state.get("data_path") or state["advertise"], "nodes": []}
@@ -53,7 +42,7 @@ def membership() -> Json:
     found["rerouted_ports"] = [int(it) for it in re.findall(r" dport (\d+)", hostfacts.run(["ip", "rule"])[1])]
     if state.get("role") == "manager":
         with contextlib.suppress(ClientError):
-            client = Client(_setting("socket", SOCKET), _PATIENCE)
+            client = Client(read_setting("socket", SOCKET), _PATIENCE)
             found["nodes"] = [node_summary(it) for it in client.get("/nodes")]
             found["encryption"] = read_stored_setting(client.get("/swarm"))
     return found

@@ -23,7 +23,7 @@ description:
   - It creates the system user C(swarm-access), as whom access keys log in. The user has no shell and no password.
   - It installs wireguard-go if the kernel lacks WireGuard and the distribution has that package.
   - It keeps needrestart from restarting the agent, the router, the floating address and the engine.
-  - A version below the feature level of the host's cluster is refused.
+  - A version before 0.10.0, or below the feature level of the host's cluster, is refused.
   - A manager with autolock is unlocked after its restart, with the unlock key that the module read beforehand.
 version_added: 0.1.0
 extends_documentation_fragment:
@@ -272,7 +272,7 @@ class Found(NamedTuple):
     activated: bool
     enabled: bool
     active: bool
-    socket_lost: bool  # the running version could use systemd's socket, but systemd does not hold it
+    socket_lost: bool  # systemd does not hold the agent's socket
     stale_files: list  # the files that the agent or systemd must read again
     lacks_user: bool = False  # the user of access keys
     unfinished: bool = False  # an earlier run has failed during its restart
@@ -399,15 +399,13 @@ class Installation:
         self.page = PageUnit(module, params["page_unit"])
         self.user = access_user.AccessUser(module, socket)
         state, previous = units.service.state(), home.current()
-        takes_socket = agent_units.takes_socket(home.path, previous)
-        self.socket_is_held = takes_socket and units.socket_is_held()
         self.found = Found(
             previous=previous,
             installed=home.has(version),
             activated=home.activated(version),
             enabled=state["enabled"],
             active=state["active"],
-            socket_lost=takes_socket and not self.socket_is_held,
+            socket_lost=not units.socket_is_held(),
             stale_files=[file.path for file in self.files if file.differs],
             lacks_user=self.user.needs_restart,
             unfinished=self.note.path.exists(),
@@ -468,7 +466,7 @@ class Installation:
     def check_version(self):
         """Fail if the cluster would refuse the installed version, or that version the settings."""
         level = feature_level.of_installed(os.path.join(self.home.path, self.version))
-        refusal = feature_level.refusal(level, feature_level.of_cluster(self.home.link, self.config.path))
+        refusal = feature_level.refusal(level, feature_level.of_cluster(config=self.config.path))
         if refusal:
             self.module.fail_json(msg=refusal, refused=True)
         if not self.module.params["settings"]:
@@ -494,8 +492,7 @@ class Installation:
         if not self.found.enabled:
             self.units.service.do("enable")
         if self.plan.restart:
-            takes_socket = agent_units.takes_socket(self.home.path, self.version)
-            self.units.restart(keep_socket=self.socket_is_held and takes_socket)
+            self.units.restart(keep_socket=not self.found.socket_lost)
         if key:
             autolock.unlock(self.client, key)
         contexts.ensure(self.module.params["context"], True, check=False)

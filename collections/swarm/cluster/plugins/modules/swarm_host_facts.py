@@ -149,7 +149,7 @@ ansible_facts:
           returned: always
           version_added: 0.7.0
         feature_level:
-          description: Feature level of the host's cluster; 0 outside a cluster.
+          description: Feature level of the host's cluster, from the host's files. It is 0 if they name none.
           type: int
           returned: always
           version_added: 0.5.0

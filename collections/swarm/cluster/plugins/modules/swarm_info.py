@@ -91,6 +91,12 @@ cluster_id:
   type: str
   returned: always
   sample: 1n7m9p3r5t2v4x6z8b0d1f3h5
+feature_level:
+  description: Feature level of the host's cluster, from the host's files. It is 0 if they name none.
+  type: int
+  returned: always
+  sample: 8
+  version_added: 0.11.0
 leaderless:
   description: Whether the module has failed because the managers have no leader.
   type: bool
@@ -154,7 +160,7 @@ services:
 
 import socket
 
-from ansible_collections.swarm.cluster.plugins.module_utils import agent_python
+from ansible_collections.swarm.cluster.plugins.module_utils import agent_python, feature_level
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC, Client
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import (
     ApiError,
@@ -210,18 +216,20 @@ def gather(client, info, services):
 def main():
     module = SwarmModule(argument_spec={**CONNECTION_SPEC, "services": {"type": "bool", "default": False}})
     client = Client(module.params["socket"], module.params["timeout"])
+    level = feature_level.of_cluster()
     try:
         result = gather(client, read_membership(client), module.params["services"])
     except Unreachable as error:
         cause = agent_python.problem()
         if not module.check_mode:
-            module.fail_json(msg=f"{error} {cause}".strip())
+            module.fail_json(msg=f"{error} {cause}".strip(), feature_level=level)
         if cause:
             module.warn(f"{socket.gethostname()}: {cause}")
         result = gather(client, {"LocalNodeState": "absent"}, module.params["services"])
     except ClientError as error:
-        module.fail_json(msg=str(error), leaderless=error.kind in (Kind.ELECTION, Kind.LEADER_LOST))
-    module.exit_json(changed=False, **result)
+        is_leaderless = error.kind in (Kind.ELECTION, Kind.LEADER_LOST)
+        module.fail_json(msg=str(error), leaderless=is_leaderless, feature_level=level)
+    module.exit_json(changed=False, feature_level=level, **result)
 
 
 if __name__ == "__main__":

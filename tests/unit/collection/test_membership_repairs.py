@@ -2,7 +2,9 @@
 
 from ansible_collections.swarm.cluster.plugins.module_utils.membership import membership_plan
 
-from swarm_agent.model.errors import CERTIFICATES_EXPIRED
+from swarm_agent.model.levels import LevelReport
+from swarm_agent.node.introspection import Introspection
+from swarm_client.rules.reasons import EXPIRED
 
 AS_IT_IS = {"availability": "", "labels": {}}
 NODES = [{"id": id, "role": role, **AS_IT_IS} for id, role in (("1", "manager"), ("2", "worker"))]
@@ -74,10 +76,10 @@ def test_only_a_removed_node_is_told_to_leave_after_an_expiry():
 
 async def test_the_module_joins_with_the_token_alone_and_does_not_leave(door, module, monkeypatch):
     node, options = door.node, {"state": "joined", "join_token": "SWMTKN-w", "remote_addrs": ["10.1.1.1:2377"]}
-    node.local_state, node.node_id, node.error = "error", "2", f"{CERTIFICATES_EXPIRED} More words."
+    node.local_state, node.node_id, node.error = "error", "2", "the certificate has expired"
+    monkeypatch.setattr(type(node), "fault", property(lambda it: (it.error, EXPIRED if it.error else "")))
     assert (await module("swarm_info"))["expired"] is True
     assert (await module("swarm_cluster", check=True, **options))["actions"] == ["replaced the expired certificate"]
-    assert "too old" in (await module("swarm_cluster", **options))["msg"]  # this node refuses, as 0.6 does
 
     async def join(request):
         node.joined.append(request)
@@ -87,3 +89,12 @@ async def test_the_module_joins_with_the_token_alone_and_does_not_leave(door, mo
     told = await module("swarm_cluster", advertise_addr="10.1.1.2", **options)
     assert (told["changed"], told["node_id"]) == (True, "2")
     assert [(one.join_token, one.advertise_addr, one.availability) for one in node.joined] == [("SWMTKN-w", "", "")]
+
+
+async def test_a_host_that_remembers_an_old_level_may_reconnect_and_leave(door, module, monkeypatch):
+    monkeypatch.setattr(Introspection, "level", lambda _self: LevelReport(7, 7))
+    door.node.local_state, door.node.node_id = "pending", "2"
+    joined = await module("swarm_cluster", check=True, state="joined", remote_addrs=["10.1.1.1:2377"])
+    assert joined["actions"] == ["reconnected to the managers at 10.1.1.1:2377"]
+    assert (await module("swarm_cluster", check=True, state="left"))["actions"] == ["left the cluster"]
+    assert "0.10.0" in (await module("swarm_cluster", check=True))["msg"]

@@ -8,7 +8,7 @@ from ansible_collections.swarm.cluster.plugins.modules.swarm_node import wanted_
 from swarm_agent.model.routing.routes import read_routing
 from swarm_client.resources.routes import read_route_claims
 
-FINE = {"holders": {}, "published": [], "lacks_lua": False}
+FINE = {"holders": {}, "lacks_lua": False}
 ANYWHERE = "0.0.0.0/0 any 0.0.0.0/0"
 
 
@@ -18,7 +18,6 @@ ANYWHERE = "0.0.0.0/0 any 0.0.0.0/0"
         ({}, []),
         ({"lacks_lua": True}, ["HAProxy without Lua"]),
         ({"holders": {"80/tcp": "nginx"}}, ["80/tcp is in use by nginx"]),
-        ({"published": ["443/tcp"]}, ["a service publishes 443/tcp"]),
     ],
 )
 def test_findings(facts, found):

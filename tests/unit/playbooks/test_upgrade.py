@@ -26,7 +26,7 @@ def test_workers_can_upgrade_in_batches_but_managers_one_by_one(fleet: Fleet, op
 
 
 def make_duty(name, when, *names):
-    return {"id": name, "release": "0.9", "when": when, "text": f"Do {name}.", "names": names, "unknown": ""}
+    return {"id": name, "release": "0.11", "when": when, "text": f"Do {name}.", "names": names, "unknown": ""}
 
 
 def test_check_mode_names_each_duty_once_also_if_the_cluster_is_not_healthy(fleet: Fleet) -> None:
@@ -36,9 +36,9 @@ def test_check_mode_names_each_duty_once_also_if_the_cluster_is_not_healthy(flee
         fleet.add(name, "workers", member=True, host_duties=[make_duty("that", "before", name)])
     done = fleet.play("playbooks/upgrade.yml", "--check")
     assert done.code != 0 and not fleet.calls("swarm_agent")
-    before = done.text.index("Before the upgrade (0.9), worker1 and worker2: Do that.")
-    assert before < done.text.index("After the upgrade (0.9), shop_db: Do this.") and done.text.count("Do that.") == 1
-    assert "-e swarm_upgrade_since=0.8" in done.text
+    before = done.text.index("Before the upgrade (0.11), worker1 and worker2: Do that.")
+    assert before < done.text.index("After the upgrade (0.11), shop_db: Do this.") and done.text.count("Do that.") == 1
+    assert "-e swarm_upgrade_since=0.10" in done.text
 
 
 def test_a_host_outside_of_the_run_is_named_if_a_release_has_duties_for_hosts(fleet: Fleet) -> None:

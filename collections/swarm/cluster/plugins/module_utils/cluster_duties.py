@@ -1,19 +1,18 @@
 # Copyright: swarm.cluster contributors
 # GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
 # SPDX-License-Identifier: GPL-3.0-or-later
-"""The duties of an upgrade that a manager's API shows. The agent may be of any earlier release."""
+"""The duties of an upgrade that a manager's API shows."""
 
 from __future__ import annotations
 
 import re
-from collections import Counter
 from collections.abc import Iterator
 from functools import cached_property
 
 from .duties import AFTER, BEFORE, DutyTable
 from .swarm_client.api.client import Client
-from .swarm_client.api.levels import PATH as LEVEL_PATH
-from .swarm_client.api.objects import list_blobs, list_nodes, list_services, list_tasks
+from .swarm_client.api.levels import read_feature_level
+from .swarm_client.api.objects import list_nodes, list_services, list_tasks
 from .swarm_client.api.parts import (
     container_of,
     file_name_of,
@@ -28,29 +27,25 @@ from .swarm_client.deploy.checks.guard_gaps import find_gaps
 from .swarm_client.deploy.checks.machine import find_untracked_override
 from .swarm_client.deploy.data import unlabelled
 from .swarm_client.deploy.data.stores import is_database
-from .swarm_client.deploy.desired import COMPOSE_LABEL, DEPENDS_ON, parse_environment
+from .swarm_client.deploy.desired import COMPOSE_LABEL, parse_environment
 from .swarm_client.deploy.progress import runs_once
 from .swarm_client.deploy.state import State, list_mounts
 from .swarm_client.deploy.traffic.loopback import find_open_ports
-from .swarm_client.operations import encryption, offsite
+from .swarm_client.operations import encryption
 from .swarm_client.resources import blobs, history
 from .swarm_client.resources.previews import list_lacking, list_setups
 from .swarm_client.resources.registry_logins import HUB, LOGIN_LABEL, parse_registry
 from .swarm_client.resources.service_values import image_name
 from .swarm_client.resources.stack import IMAGE_LABEL
-from .swarm_client.resources.stack_variables import list_variables
-from .swarm_client.rules import job_labels, levels, programs
+from .swarm_client.rules import levels
 from .swarm_client.rules.file_owners import READER
 from .swarm_client.rules.folders import is_inside
-from .swarm_client.rules.preview_names import HOST_LABEL, SET_SUFFIX
+from .swarm_client.rules.preview_names import HOST_LABEL
 from .swarm_client.rules.restart_labels import UNTIL_SUCCESS
-from .swarm_client.rules.route_labels import group_by_route
 from .swarm_client.rules.signing_keys import is_signing_key
 from .swarm_client.rules.values import SECOND
-from .swarm_client.rules.words import split_list
 
 DEFAULT_GRACE = 10 * SECOND
-KEPT_OPTIONS = ("devices", "privileged", "pid", "ipc", "shm_size", "runtime", "gpus")
 
 
 class Cluster:
@@ -60,9 +55,9 @@ class Cluster:
         self.client = client
 
     def read_release(self) -> str:
-        """Return the release whose features all agents have. Agents before 0.5 do not say, and count as the first."""
-        report = self.client.find(LEVEL_PATH) or {"Cluster": levels.ANY}
-        return levels.RELEASES[min(max(report["Cluster"], levels.ANY), max(levels.RELEASES))]
+        """Return the release whose features all agents have."""
+        level = read_feature_level(self.client)
+        return levels.RELEASES[min(max(level, levels.OLDEST), max(levels.RELEASES))]
 
     @cached_property
     def services(self) -> list[ServiceSpec]:
@@ -84,11 +79,6 @@ def _stack_of(spec: ServiceSpec) -> str:
 
 def _has_route(spec: ServiceSpec) -> bool:
     return any(map(HOST_LABEL.fullmatch, labels_of(spec)))
-
-
-def _list_dependencies(spec: ServiceSpec) -> set[str]:
-    entries = split_list(labels_of(spec).get(DEPENDS_ON, ""))
-    return {f"{_stack_of(spec)}_{entry.partition(':')[0]}" for entry in entries}
 
 
 def _list_data_folders(spec: ServiceSpec) -> list[str]:
@@ -337,174 +327,3 @@ def find_long_stops(cluster: Cluster) -> Iterator[str]:
     for spec in cluster.services:
         if (container_of(spec).get("StopGracePeriod") or 0) > DEFAULT_GRACE and (ports_of(spec) or _has_route(spec)):
             yield spec["Name"]
-
-
-@DUTIES.add(
-    "0.9",
-    BEFORE,
-    "After a power failure of all hosts, the leader will wait up to 90 s for hosts that still boot. If this service's "
-    "only host does not return, it is down that much longer. A replica on another host avoids that.",
-)
-def find_single_replicas(cluster: Cluster) -> Iterator[str]:
-    if len(list_nodes(cluster.client)) > 1:
-        # A service with data stays on its host anyway.
-        for spec in (it for it in cluster.services if not _list_data_folders(it)):
-            if replicas_of(spec) == 1 and restart_policy_of(spec).get("Condition") != "none":
-                yield spec["Name"]
-
-
-@DUTIES.add(
-    "0.9",
-    AFTER,
-    "Keys that own the bucket were called protected, although they can delete its policy. If a bucket policy limits "
-    "your keys, set the off-site copy again, which tests them; see docs/how-to/protect-backups.md.",
-)
-def find_offsite_buckets(cluster: Cluster) -> Iterator[str]:
-    status = cluster.client.find(offsite.PATH) or offsite.OFF
-    if status["Repository"].startswith("s3:"):
-        yield "the off-site copy"
-
-
-@DUTIES.add(
-    "0.9",
-    AFTER,
-    "If you have ever switched this PostgreSQL's image between Alpine and Debian, or between Debian releases, its "
-    "indexes can miss rows. Rebuild them; see docs/how-to/postgres-upgrade.md.",
-)
-def find_postgres_indexes(cluster: Cluster) -> Iterator[str]:
-    for spec in cluster.services:
-        folders, variables = _list_data_folders(spec), container_of(spec).get("Env") or ()
-        usual = [*programs.POSTGRES.folders, *(it.partition("=")[2] for it in variables if it.startswith("PGDATA="))]
-        has_data = any(is_inside(folder, it) or is_inside(it, folder) for folder in folders for it in usual)
-        if has_data and programs.recognise_program(labels_of(spec), [image_of(spec)], folders) is programs.POSTGRES:
-            yield spec["Name"]
-
-
-@DUTIES.add(
-    "0.9",
-    AFTER,
-    "This stack has no services, so its stored variables expire 90 days after its history and volumes are gone. "
-    "Copy the passwords of outside systems that you still need.",
-)
-def find_expiring_variables(cluster: Cluster) -> Iterator[str]:
-    stacks = {variable["Stack"] for variable in list_variables(cluster.client)}
-    yield from (it for it in stacks - set(map(_stack_of, cluster.services)) if not it.endswith(SET_SUFFIX))
-
-
-@DUTIES.add(
-    "0.9",
-    AFTER,
-    "The image may contain an inline, outside or ignored Dockerfile. If that had a secret, change the secret. "
-    "The next deployment may rebuild the image and restart the service once.",
-)
-def find_built_images(cluster: Cluster) -> Iterator[str]:
-    images = cluster.client.get("/images/json") if cluster.project_services else []
-    built = {it["Id"] for it in images if any(tag.startswith(programs.BUILDS) for tag in it.get("RepoTags") or ())}
-    for spec in cluster.project_services:
-        if image_of(spec).startswith(programs.BUILDS) or image_of(spec).rpartition("@")[2] in built:
-            yield spec["Name"]
-
-
-@DUTIES.add(
-    "0.9",
-    AFTER,
-    "A failed deployment now rolls back all services that it has changed. Give `failure_action: pause` to one that "
-    "must never go back. A deployment also has new reasons to stop, so try a pipeline's command with --dry-run.",
-)
-def find_whole_releases(cluster: Cluster) -> Iterator[str]:
-    sizes = Counter(map(_stack_of, cluster.project_services))
-    yield from (stack for stack, size in sizes.items() if size > 1)
-
-
-@DUTIES.add(
-    "0.9",
-    AFTER,
-    "Each deployment of the stack now probes this service's route, and fails for more kinds of answers. If its path "
-    "fails by design, set `swarm.update.check` to another one; see docs/reference/answer-checks.md.",
-)
-def find_probed_routes(cluster: Cluster) -> Iterator[str]:
-    for spec in cluster.project_services:
-        if _has_route(spec) and "swarm.update.check" not in labels_of(spec):
-            yield spec["Name"]
-
-
-@DUTIES.add(
-    "0.9",
-    AFTER,
-    "If this one-shot service has `restart: true` under `depends_on`, it now runs in each release as a smoke test, "
-    "and its failure rolls the release back. Check that it may.",
-)
-def find_smoke_tests(cluster: Cluster) -> Iterator[str]:
-    awaited = {name for spec in cluster.project_services for name in _list_dependencies(spec)}
-    applications = {spec["Name"] for spec in cluster.project_services if not is_database(spec)}
-    for spec in cluster.project_services:
-        runs_once = restart_policy_of(spec).get("Condition") == "none" and not _has_route(spec)
-        if runs_once and spec["Name"] not in awaited and applications & _list_dependencies(spec):
-            yield spec["Name"]
-
-
-@DUTIES.add(
-    "0.9",
-    AFTER,
-    "This job no longer runs when you remove its schedule. Start it with `swarm job run` then.",
-)
-def find_scheduled_jobs(cluster: Cluster) -> Iterator[str]:
-    for spec in cluster.services:
-        if labels_of(spec).get(job_labels.CRON, job_labels.ON_DEMAND) != job_labels.ON_DEMAND:
-            yield spec["Name"]
-
-
-@DUTIES.add(
-    "0.9",
-    AFTER,
-    "swarm_config no longer removes old versions without its label. Remove those that you do not need by their full "
-    "names.",
-)
-def find_unlabelled_versions(cluster: Cluster) -> Iterator[str]:
-    configs = list_blobs(cluster.client, "config")
-    for name in {blobs.strip_version(config["Spec"]["Name"]) for config in configs}:
-        for _number, config in blobs.versions(name, configs)[:-1]:
-            if not {blobs.VERSION_LABEL, blobs.NAMESPACE} & labels_of(config).keys():
-                yield config["Spec"]["Name"]
-
-
-@DUTIES.add(
-    "0.9",
-    AFTER,
-    "swarm_secret now applies a new value to this secret from docker_secret, which can restart services. Run your "
-    "playbook once with --check --diff.",
-)
-def find_secrets_of_docker_secret(cluster: Cluster) -> Iterator[str]:
-    for secret in list_blobs(cluster.client, "secret"):
-        if blobs.PEER_CONTENT_LABEL in labels_of(secret) and blobs.CONTENT_LABEL not in labels_of(secret):
-            yield secret["Spec"]["Name"]
-
-
-@DUTIES.add(
-    "0.9",
-    AFTER,
-    "swarm_service now keeps this option if you omit it. To turn it off, set it, or use `exact: true`.",
-)
-def find_kept_options(cluster: Cluster) -> Iterator[str]:
-    for spec in (it for it in cluster.services if not _stack_of(it)):
-        yield from (f"{it} of {spec['Name']}" for it in KEPT_OPTIONS if f"swarm.task.{it}" in labels_of(spec))
-
-
-@DUTIES.add(
-    "0.8",
-    BEFORE,
-    "This route lies below one with `strip_path`, and will strip the same prefix, which can open an unguarded path of "
-    "the task. To keep the whole path, set its `strip_path` to false; see docs/reference/routes.md.",
-)
-def find_routes_below_stripped(cluster: Cluster) -> Iterator[str]:
-    for spec in cluster.services:
-        labels = labels_of(spec)
-        routes = {
-            route: {label.removeprefix("swarm.http."): labels[name] for label, name in names.items()}
-            for route, names in group_by_route(labels).items()
-        }
-        stripping = [it for it in routes.values() if it.get("strip_path", "").lower() in ("true", "1", "yes")]
-        prefixes = tuple(it.get("path", "/").rstrip("/") + "/" for it in stripping)
-        for route, options in routes.items():
-            if route and "strip_path" not in options and options.get("path", "").startswith(prefixes):
-                yield f"route {route} of {spec['Name']}"

@@ -11,7 +11,6 @@ have created. Reads then return an empty value instead of failing.
 from __future__ import annotations
 
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import (
-    ApiError,
     ClientError,
 )
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.failover import retry_races
@@ -19,7 +18,6 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.lev
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.reading import Access
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.label_rules import IGNORED
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.label_table import TABLE
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.remedies import Action
 
 
 class Declaration(Access):
@@ -67,12 +65,7 @@ class Declaration(Access):
             is_held = any(node["Level"] < found["Agent"] for node in found.get("Nodes") or [])
             return is_held or found["Cluster"] >= found["Agent"], f"level {found['Cluster']}"
 
-        try:
-            self.wait_until(ask, "the cluster has not raised its feature level")
-        except ApiError as error:
-            if error.status != 404:
-                raise
-            raise ClientError(f"this host's agent is too old for that; upgrade it with {Action.UPGRADE()}") from None
+        self.wait_until(ask, "the cluster has not raised its feature level")
 
     def guard_cluster(self, wanted):
         """Raise ClientError if this host manages a cluster other than `wanted`."""

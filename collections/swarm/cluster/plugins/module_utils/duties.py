@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from typing import Generic, TypedDict, TypeVar
 
 from .swarm_client.api.errors import ClientError
-from .swarm_client.rules.levels import RELEASES
+from .swarm_client.rules.levels import OLDEST, RELEASES
 from .swarm_client.rules.remedies import Action
 from .swarm_client.rules.words import join_names
 
@@ -81,8 +81,8 @@ def parse_release(text: str) -> str:
 
 
 def list_later_releases(since: str) -> list[str]:
-    """Return the releases that an upgrade from `since` passes."""
-    return [release for release, level in _LEVELS.items() if level > _LEVELS[since]]
+    """Return the releases that an upgrade from `since` passes, as far as their duties can be checked."""
+    return [release for release, level in _LEVELS.items() if level > _LEVELS[since] and level >= OLDEST]
 
 
 def merge_duties(duties: Iterable[Duty]) -> list[Duty]:

@@ -6,15 +6,17 @@
 from __future__ import annotations
 
 from functools import partial
+from typing import Any
 
 from ansible_collections.swarm.cluster.plugins.module_utils import joining_ports
 from ansible_collections.swarm.cluster.plugins.module_utils.declare import Declaration
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import Client
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import (
     ApiError,
     ClientError,
-    Kind,
     Unreachable,
 )
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.levels import AgentClient
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.polling import poll, retry_request
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.cluster import (
     manager_addrs,
@@ -22,7 +24,6 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resourc
     read_membership,
 )
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.reasons import CLONE, EXPIRED, read_fault
-from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.rules.remedies import Action
 
 # Options for creating or joining a cluster.
 MEMBERSHIP_SPEC = {
@@ -61,6 +62,10 @@ def removal_problem(nodes, node_id):
 
 class LocalNode(Declaration):
     """Reads and changes the host's cluster membership."""
+
+    def __init__(self, module: Any) -> None:
+        # A host may leave a cluster of any level. One that returns remembers an old level until it has reconnected.
+        super().__init__(module, Client if module.params["state"] in ("joined", "left") else AgentClient)
 
     def swarm(self):
         """Return the Swarm section of /info. In check mode, a host without an agent counts as inactive."""
@@ -161,13 +166,8 @@ class LocalNode(Declaration):
             return
         try:
             self.client.post("/swarm/join", {"RemoteAddrs": remotes, "JoinToken": token})
-        except ApiError as error:
+        except ApiError:
             if read_fault(self.swarm()) == EXPIRED:  # otherwise a manager was faster, or only the session is late
-                if error.kind == Kind.ALREADY_MEMBER:
-                    raise ClientError(
-                        f"the certificate has expired, and the agent is too old to replace it; "
-                        f"run all of {Action.INSTALL()}"
-                    ) from None
                 raise
         self.check_cluster(self.wait_for("active"))
 

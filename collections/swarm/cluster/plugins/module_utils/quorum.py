@@ -16,7 +16,6 @@ from .swarm_client.api.client import Client
 from .swarm_client.api.errors import ClientError, Unreachable, convert_error
 from .swarm_client.api.polling import poll_until
 from .swarm_client.api.schema import QuorumReport
-from .swarm_client.resources.cluster import read_membership
 from .swarm_client.resources.typed_cluster import summarize_nodes, update_node
 from .swarm_client.rules.remedies import Action, advise_verb
 
@@ -37,18 +36,14 @@ class Quorum:
         self.warnings: list[str] = []
 
     def inspect(self, state_dir: str, unlock_key: str) -> Json:
-        """The agent's report. Its State is absent or stopped without an agent, and old for a manager before 0.7."""
+        """The agent's report. Its State is absent or stopped without an agent."""
         if self._backup:
             return {**self._client.post(f"{PATH}/survey", self._backup), "Now": time.time()}
         bare = {"Error": "", "NodeID": "", "ClusterID": "", "HasLeader": False}
         try:
-            report = self._client.find(PATH, survey=1)
+            report = self._client.get(PATH, survey=1)
         except Unreachable:
             return {**bare, "State": "stopped" if os.path.exists(os.path.join(state_dir, "state.json")) else "absent"}
-        if report is None:
-            swarm = read_membership(self._client)
-            state = "old" if swarm.get("ControlAvailable") else swarm.get("LocalNodeState") or "inactive"
-            report = {**bare, "State": state, "NodeID": swarm.get("NodeID") or ""}
         if report["State"] == "locked" and unlock_key and not self._check:
             with convert_error(autolock.UnlockError):
                 autolock.unlock(self._client, unlock_key.strip())

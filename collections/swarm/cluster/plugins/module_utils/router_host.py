@@ -8,7 +8,6 @@ The agent writes HAProxy's configuration. The package's own unit and /etc/haprox
 
 from __future__ import annotations
 
-import contextlib
 import os
 import re
 import shutil
@@ -20,9 +19,6 @@ from .packages import Packages
 from .preflight import finding
 from .supported import OLDEST_HAPROXY, too_old
 from .swarm_client.api.answers import Json
-from .swarm_client.api.client import Client
-from .swarm_client.api.errors import ClientError
-from .swarm_client.rules import levels
 from .swarm_client.rules.remedies import Action
 from .systemd import Unit
 
@@ -48,33 +44,15 @@ def gather(container_ports: dict[str, str]) -> Json:
     return {
         "lacks_lua": "-LUA" in hostfacts.run([PROGRAM, "-vv"])[1].split(),
         "holders": {port: name for port, name in holders.items() if name != hostfacts.ROUTER},
-        "published": [] if os.path.exists(UNIT_FILE) else _published(),
     }
-
-
-def _published() -> list[str]:
-    """The router's ports that services publish through ingress, while the cluster is too old to share them."""
-    client = Client(timeout=10)
-    with contextlib.suppress(ClientError):
-        if client.call("GET", "/swarm-agent/v1/level")["Cluster"] >= levels.SHARED_ROUTER_PORTS:
-            return []
-    try:
-        frontends = client.call("GET", "/swarm-agent/v1/mesh")["frontends"]
-    except ClientError:
-        return []
-    ports = {entry["name"].split()[0] for entry in frontends if entry["kind"] == "port"}
-    return [name for port in router_firewall.PORTS if (name := f"{port}/tcp") in ports]
 
 
 def findings(facts: Json) -> list[Json]:
     """Why the router cannot run on a host with these facts. system_needs.py checks the version."""
-    found, otherwise = [], f"or {Action.NO_ROUTER()}"
+    found = []
     for port, holder in sorted(facts["holders"].items()):
         fix = f"to keep what it serves online, {Action.NO_ROUTER()}; otherwise stop {holder}"
         found.append(finding("router", f"{port} is in use by {holder}", "a free port for the router", fix))
-    for port in facts["published"]:
-        fix = f"run {Action.UPGRADE()} first, {otherwise}"
-        found.append(finding("router", f"a service publishes {port}", "a free port for the router", fix))
     if facts["lacks_lua"]:
         found.append(finding("router", "HAProxy without Lua", "HAProxy with Lua", "install the distribution's package"))
     return found

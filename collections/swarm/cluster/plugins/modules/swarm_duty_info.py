@@ -12,6 +12,7 @@ module: swarm_duty_info
 short_description: Name what you must do for an upgrade of this cluster
 description:
   - Checks the duties of each release that an upgrade passes, and returns those that apply. C(upgrade.yml) prints them.
+  - It knows the duties of release 0.10 and later.
   - A duty that cannot be checked is returned too, with the reason.
 version_added: 0.10.0
 extends_documentation_fragment:
@@ -20,8 +21,8 @@ extends_documentation_fragment:
 options:
   of:
     description:
-      - V(cluster) reads services, previews and settings, and runs on a manager. V(host) reads the journal and the
-        engine of the host that runs the module.
+      - V(cluster) reads services, previews and settings, and runs on a manager. V(host) reads the engine of the
+        host that runs the module.
     type: str
     choices: [cluster, host]
     default: cluster
@@ -31,12 +32,12 @@ options:
     type: str
   tools:
     description:
-      - The host's value of C(swarm_agent_tools). If omitted, that variable is not checked.
+      - Has no effect.
     type: list
     elements: str
   agent_home:
     description:
-      - Directory that holds the installed agent versions.
+      - Has no effect.
     type: path
     default: /opt/swarm-agent
   engine_socket:
@@ -46,7 +47,7 @@ options:
     default: /run/docker.sock
   engine_config:
     description:
-      - The file with the engine's options.
+      - Has no effect.
     type: path
     default: /etc/docker/daemon.json
 """
@@ -60,7 +61,7 @@ EXAMPLES = r"""
 
 RETURN = r"""
 since:
-  description: The release that the upgrade starts from. Agents before 0.5 count as 0.3.
+  description: The release that the upgrade starts from.
   type: str
   returned: success
   sample: "0.9"
@@ -111,9 +112,7 @@ def check_cluster(cluster: cluster_duties.Cluster, since: str) -> dict[str, Any]
 def check_host(params: dict[str, Any], since: str) -> dict[str, Any]:
     """Return the result for `of: host`."""
     engine = Client(params["engine_socket"], params["timeout"])
-    host = host_duties.Host(
-        socket.gethostname(), engine, params["engine_config"], params["tools"], params["agent_home"]
-    )
+    host = host_duties.Host(socket.gethostname(), engine)
     duties = host_duties.DUTIES.find_duties(host, list_later_releases(since))
     for duty in duties:
         duty["unknown"] = duty["unknown"] and f"{host.name}: {duty['unknown']}"

@@ -22,21 +22,18 @@ def age(node: Node) -> tuple[int, list[int], bool]:
 
 def agent_of(node: Node) -> str:
     """Describe a node's agent."""
-    version = f"agent {node['agent']}" if node["agent"] else "an agent older than 0.5"
-    return f"{version} (feature level {node['feature_level']})" if node["feature_level"] else version
+    return f"agent {node['agent']} (feature level {node['feature_level']})"
 
 
 def agent_problems(nodes: Sequence[Node]) -> list[str]:
     """One sentence for each node that is down for a known reason, and for each whose agent is behind."""
     explained = [node for node in nodes if node["state"] != "ready" and node["message"]]
     found = [f"node {node['hostname'] or node['id']}: {node['message']}" for node in explained]
-    if any(node["leader"] and not node["agent"] for node in nodes):
-        # Such a leader does not record what the other agents report.
-        return [*found, f"the leader runs an agent older than 0.5, and other hosts may too: run {Action.UPGRADE()}"]
-    newest = max(nodes, key=age, default={})
+    known = [node for node in nodes if node["agent"]]  # the others have not reported their agents
+    newest = max(known, key=age, default={})
     return found + [
         f"node {node['hostname'] or node['id']} runs {agent_of(node)}, "
         f"but {newest['hostname']} runs {agent_of(newest)}: run {Action.UPGRADE()}"
-        for node in nodes
+        for node in known
         if age(node) < age(newest)
     ]

@@ -179,6 +179,7 @@ ROWS = (
         "lost_quorum",
     ),
     ("playbooks/*upgrade* agent/requirements.txt", "upgrade_*"),
+    ("U/feature_level.py P/filter/levels.py roles/preflight/tasks/level.yml", "upgrade_too_old"),
     ("*dut*", "upgrade_programs"),
     ("*netcheck* U/netprobe.py", "netcheck"),
     ("U/address_survey.py U/wire.py U/background.py U/path_* U/host_paths.py", "netcheck bare_hosts"),

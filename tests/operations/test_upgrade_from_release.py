@@ -1,23 +1,22 @@
-"""The oldest release installs and fills a cluster with autolock. This checkout upgrades it, and restores its backup.
+"""The last release installs and fills a cluster with autolock. This checkout upgrades it, and restores its backup.
 
-Both use the same inventory and command lines, in the release's names. test_upgrade_folders.py has the last release.
-`UPGRADE_FROM=COMMIT pytest tests/operations/test_upgrade_from_release.py` starts from any release.
+Both use the same inventory and command lines. `UPGRADE_FROM=COMMIT` starts from another commit, from 0.10.0 on.
 """
 
 from __future__ import annotations
 
 import json
 import os
-import re
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 import pytest
 import yaml
+from ansible_collections.swarm.cluster.plugins.module_utils import feature_level
 
 from swarm_agent.model import levels
-from tests.releases.starts import OLDEST
+from tests.releases.starts import LAST
 from tests.support import deploying
 from tests.support.checkouts import Checkout
 from tests.support.clusterkit import http, outside, running
@@ -28,18 +27,18 @@ from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.lab(installed=False), pytest.mark.story, pytest.mark.timeout(1800)]
 
-RELEASE = os.environ.get("UPGRADE_FROM") or OLDEST
+RELEASE = os.environ.get("UPGRADE_FROM") or LAST
 
 PORT = 8087
 SOCKET = "/run/swarm-agent/docker.sock"
 BRIEF = {"monitor": "500ms"}
 WEB = {"image": "whoami", "ports": [f"{PORT}:80"], "deploy": {"replicas": 3, "update_config": BRIEF}}
 DECLARED = {
-    "services_networks": [{"name": "back", "attachable": True}],
-    "services_secrets": [{"name": "key", "data": "s3cret"}],
-    "services_configs": [{"name": "settings", "data": "colour=blue"}],
-    "services_stacks": [{"name": "shop", "definition": {"services": {"web": WEB}}}],
-    "services_declared": [
+    "swarm_services_networks": [{"name": "back", "attachable": True}],
+    "swarm_services_secrets": [{"name": "key", "data": "s3cret"}],
+    "swarm_services_configs": [{"name": "settings", "data": "colour=blue"}],
+    "swarm_services_stacks": [{"name": "shop", "definition": {"services": {"web": WEB}}}],
+    "swarm_services_declared": [
         {
             "name": "worker", "image": "alpine", "args": ["sleep", "1d"], "networks": [{"name": "back"}],
             "secrets": [{"name": "key"}], "configs": [{"name": "settings"}], "update_config": BRIEF,
@@ -61,20 +60,21 @@ class Site:
 
     @property
     def level(self) -> int:
-        """The release's feature level. The oldest release has no file of levels."""
-        file = self.release.folder / "agent" / "swarm_agent" / "model" / "levels.py"
-        return int(re.search(r"^CURRENT\b.*= (\d+)", file.read_text(), re.MULTILINE)[1]) if file.exists() else 1
+        """The release's feature level."""
+        return feature_level.of_agent(str(self.release.folder / "agent"))
 
     @property
     def first(self) -> Host:
         return self.lab.host("host1")
 
     def extra(self, **values: Any) -> tuple[str, str]:
-        return "-e", json.dumps(self.release.variables(**values))
+        return "-e", json.dumps(values)
 
     @property
     def backup(self) -> tuple[str, str]:
-        return self.extra(backup_file=str(self.folder / "saved.snapshot"), backup_key_file=str(self.folder / "key"))
+        return self.extra(
+            swarm_backup_file=str(self.folder / "saved.snapshot"), swarm_backup_key_file=str(self.folder / "key")
+        )
 
     def old(self, *arguments: str) -> Played:
         return self.release.play(self.folder / "hosts.yml", *arguments)
@@ -83,21 +83,19 @@ class Site:
         return Checkout().play(self.folder / "hosts.yml", *arguments, check=check)
 
 
-def inventory(lab: Lab, release: Checkout) -> dict[str, Any]:
+def inventory(lab: Lab) -> dict[str, Any]:
     shared = yaml.safe_load(lab.home.inventory.read_text())["all"]["vars"]
-    shared |= release.variables(
-        engine_daemon_options=shared.pop("swarm_engine_daemon_options"),
-        agent_settings={"metrics_addr": "127.0.0.1:9323", "dns_port": 7954},
-        # The default pool of these releases covers the lab hosts' resolver, and new members refuse such a cluster.
-        cluster_address_pools=["10.200.0.0/16"],
-        # An agent has three heartbeats to restart. A busy machine needs more than the default.
-        cluster_settings={"autolock": True, "heartbeat": "60s", "task_history_limit": 3, "labels": {"site": "north"}},
-    )
-    hosts = [
-        (host.name, {"ansible_host": host.address, **release.variables(cluster_node_labels={"rack": host.name})})
-        for host in lab
-    ]
-    groups = {"managers": {"hosts": dict(hosts)}, "workers": {"hosts": {}}}
+    shared["swarm_agent_settings"] = {"metrics_addr": "127.0.0.1:9323", "dns_port": 7954}
+    shared["swarm_cluster_settings"] = {
+        "autolock": True,
+        "heartbeat": "60s",  # an agent has three heartbeats to restart, and a busy machine needs more than the default
+        "task_history_limit": 3,
+        "labels": {"site": "north"},
+    }
+    hosts = {
+        host.name: {"ansible_host": host.address, "swarm_cluster_node_labels": {"rack": host.name}} for host in lab
+    }
+    groups = {"managers": {"hosts": hosts}, "workers": {"hosts": {}}}
     return {"all": {"vars": shared, "children": groups}}
 
 
@@ -141,7 +139,7 @@ def check_worker(site: Site) -> None:
 def site(lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Site:
     """The release's cluster and backup."""
     site = Site(lab, Checkout.of(RELEASE, tmp_path_factory.mktemp("release")), tmp_path_factory.mktemp("site"))
-    (site.folder / "hosts.yml").write_text(yaml.safe_dump(inventory(lab, site.release)))
+    (site.folder / "hosts.yml").write_text(yaml.safe_dump(inventory(lab)))
     (site.folder / "key").write_text("a passphrase")
     site.old("site.yml")
     lab.images("alpine", "whoami")
@@ -151,27 +149,21 @@ def site(lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Site:
     return site
 
 
-def test_the_command_works_on_the_release_or_says_what_it_lacks(site, tmp_path):
+def test_the_command_works_on_the_release(site, tmp_path):
     me = deploying.RemoteProject(site.first, tmp_path, deploying.laptop(site.lab, tmp_path, site.first))
     assert me.type("swarm -p shop ps --services --status running") == "web"
     assert "host3" in me.type("swarm -p shop logs; swarm status")
     assert me.type("echo a | swarm -p shop exec web cat") == "a"
     me.write("compose.yaml", "services: {web: {image: whoami, volumes: [./www:/www]}}")
     me.write("www/index", "page")
-    lacking = []
-    if site.level < levels.V0_7:
-        lacking += ["-p new deploy --dry-run"]
-    if site.level < levels.V0_6:
-        lacking += ["-p shop rollback", "-p shop run web", "volume export data here"]
-    for command in lacking:
-        assert "upgrade" in me.type(f"swarm {command}", code=1).lower()
+    me.type("swarm -p new deploy --dry-run")
 
 
 def test_an_upgraded_host_can_go_back_while_others_are_old(site):
     before = containers(site.lab)
     site.new("site.yml", "--limit", "host3", "--tags", "agent")
     assert len(versions(site.lab)) == 2
-    archive = site.extra(agent_archive=f".cache/{site.version}.tar.gz")
+    archive = site.extra(swarm_agent_archive=f".cache/{site.version}.tar.gz")
     site.new("playbooks/upgrade.yml", *archive)
     assert versions(site.lab) == {site.version} and containers(site.lab) == before
 
@@ -211,7 +203,7 @@ def test_the_release_is_now_too_old_to_install(site):
     if site.level == levels.CURRENT:
         pytest.skip("the release has the feature level of this checkout")
     before = versions(site.lab), processes(site.lab)
-    refused = site.new("site.yml", *site.extra(agent_archive=f".cache/{site.version}.tar.gz"), check=False)
+    refused = site.new("site.yml", *site.extra(swarm_agent_archive=f".cache/{site.version}.tar.gz"), check=False)
     assert refused.returncode != 0 and f"but the cluster has level {levels.CURRENT}" in " ".join(refused.stdout.split())
     assert set(refused.changed.values()) == {0} and (versions(site.lab), processes(site.lab)) == before
 
@@ -223,7 +215,7 @@ def test_locked_managers_need_the_key(site):
         host.exec("systemctl restart swarm-agent", timeout=120)
     # The first manager runs, but has no quorum.
     before = processes(site.lab)
-    refused = site.new("site.yml", "--limit", "host1", *site.extra(agent_settings={}), check=False)
+    refused = site.new("site.yml", "--limit", "host1", *site.extra(swarm_agent_settings={}), check=False)
     assert "a restart would lock this manager" in " ".join(refused.stdout.split()), refused.stdout
     assert set(refused.changed.values()) == {0} and processes(site.lab) == before
     done = site.new("site.yml", "-vvv", "-e", f"swarm_unlock_key={key}")
@@ -237,7 +229,7 @@ def test_the_backup_of_the_release_is_restored(site):
     assert declared(site.first) == site.objects
     # Other settings make site.yml restart the restored manager, which has autolock.
     before = processes(site.lab)
-    site.new("site.yml", *site.extra(agent_settings={}))
+    site.new("site.yml", *site.extra(swarm_agent_settings={}))
     assert set(processes(site.lab)).isdisjoint(before)
     # The other hosts have joined as new nodes. With this heartbeat, their old nodes would keep their tasks for minutes.
     present = {host.docker("info --format {{.Swarm.NodeID}}").out for host in site.lab}

@@ -97,9 +97,8 @@ def test_the_upgrade_restarts_no_container(lab, site):
 
 def test_the_duties_can_be_listed_again(site):
     assert "What you must do" not in site.queue.type("swarm upgrade --cluster site --dry-run")
-    told = site.queue.type("swarm upgrade --cluster site --dry-run --since 0.8")
-    assert "notes_smoke: If this one-shot" in told and "notes_web: The image may contain" in told
-    assert "not checked" not in told and "journal" not in told
+    told = site.queue.type("swarm upgrade --cluster site --dry-run --since 0.9")
+    assert "(0.11), queue_app: The logs" in told and "under 0.10 and 0.11" in told and "not checked" not in told
 
 
 def test_a_dry_run_fails_if_the_upgrade_would(site):

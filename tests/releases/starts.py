@@ -1,4 +1,3 @@
-"""The releases from which the upgrade tests start on real hosts. The recorded names and data cover all releases."""
+"""The release from which the upgrade tests start on real hosts. The recorded data covers all releases."""
 
-OLDEST = "c8b5bad"  # 0.3
 LAST = "69552c70"  # 0.10

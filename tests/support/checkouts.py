@@ -6,10 +6,8 @@ import os
 import re
 import subprocess
 import time
-from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
 
 from tests.support.labkit import ROOT
 from tests.support.playbooks import BIN, PATIENCE, PLAYED, Played
@@ -38,12 +36,7 @@ class Checkout:
     @property
     def python_path(self) -> str:
         """The value of PYTHONPATH with which `swarm` is this checkout's command."""
-        return ":".join(str(self.folder / name) for name in ("controller", "client", "collections", "agent"))
-
-    def variables(self, **values: Any) -> Mapping[str, Any]:
-        """The values under this release's names. Release 0.3 has no prefix."""
-        prefix = "swarm_" if (self.folder / "roles" / "swarm").is_dir() else ""
-        return {prefix + name: value for name, value in values.items()}
+        return ":".join(str(self.folder / name) for name in ("client", "collections", "agent"))
 
     def play(self, inventory: Path, *arguments: str, check: bool = True) -> Played:
         """Run ansible-playbook in this folder. With `check`, it must succeed."""

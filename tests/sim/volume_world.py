@@ -42,6 +42,7 @@ from swarm_agent.model.specs import (
 from swarm_agent.model.times import SECOND, rfc3339
 from swarm_agent.model.volume.volume_api import AdoptRequest
 from swarm_agent.model.volume.volume_labels import LABEL, MANAGED, SHARED, mounts_of
+from swarm_agent.pki.row_signatures import new_key
 from tests.memory_store import memory_store
 from tests.support.waiting import until
 
@@ -86,7 +87,7 @@ class World:
 
     async def begin(self):
         self.store.subscribe(lambda _: self.step())
-        first = Cluster(id="cluster"), FeatureLevel(id=FeatureLevel.ID, level=levels.CURRENT)
+        first = Cluster(id="cluster", row_key=new_key()), FeatureLevel(id=FeatureLevel.ID, level=levels.CURRENT)
         await self.store.update(lambda tx: [tx.create(obj) for obj in first])
         await self.lead()
         for number in (1, 2, 3):

@@ -20,6 +20,7 @@ from swarm_agent.model.objects import Node, Task
 from swarm_agent.model.report.quorum import QuorumReport
 from swarm_agent.store.view import View
 from swarm_agent.worker.container_config import attaches
+from swarm_client.rules.levels import OLDEST
 
 from . import metrics, router_metrics
 from .membership import Membership
@@ -59,7 +60,8 @@ class Introspection:
         """The feature levels of this agent, of its cluster and, on a manager, of all nodes."""
         membership, view = self._membership(), self._view()
         if view is None:
-            return LevelReport(CURRENT, membership.state.level if membership is not None else 0)
+            saved = membership.state.level if membership is not None else 0
+            return LevelReport(CURRENT, saved if saved >= OLDEST else 0)  # a restore may have raised a lower one
         return LevelReport(CURRENT, levels.read_stored(view), levels.of_nodes(view))
 
     async def quorum(self, error: str, kind: str = "", *, survey: bool) -> QuorumReport:

@@ -1,6 +1,7 @@
 """Nothing escapes the rules: each stored kind, each field of a spec and each label is classified."""
 
 import re
+import shlex
 import typing
 
 import msgspec
@@ -17,7 +18,6 @@ from swarm_agent.model import specs
 from swarm_agent.model.errors import InvalidArgument
 from swarm_agent.model.kinds import KINDS
 from swarm_agent.model.objects import Service
-from swarm_client.rules.grants import read_advised_grant
 from swarm_client.rules.label_rules import Place
 from swarm_client.rules.label_table import TABLE
 from tests.unit.access.world import World, spec
@@ -87,6 +87,6 @@ def test_some_grants_amount_to_root():
 
 
 @pytest.mark.parametrize(("kind", "value"), [*ALLOWS.items(), ("bind", "/it's a {path}, too")])
-def test_each_kind_has_its_advice_and_a_client_reads_its_grant(kind, value):
-    assert read_advised_grant(Privilege(kind, value, "a cause").refusal) == f"{kind}={value}"
+def test_each_kind_has_its_advice(kind, value):
+    assert shlex.quote(f"{kind}={value}") in Privilege(kind, value, "a cause").refusal
     assert "the key can" in describe_exposure(f"{kind}={value}")

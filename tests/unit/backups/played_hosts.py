@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from swarm_agent.backups import offsite, retention
 from swarm_agent.manager.control import levels
 from swarm_agent.model.backup.backup_messages import BackupReport, JobProgress, PartResult
-from swarm_agent.model.backup.backups import Job, JobAction, Snapshot
+from swarm_agent.model.backup.backups import BackupCause, Job, JobAction, Snapshot
 from swarm_agent.model.times import rfc3339
 from swarm_agent.model.volume.volume_messages import DataOrigin
 from swarm_agent.model.volume.volumes import Volume, VolumeState

@@ -1,11 +1,12 @@
 """Schedules, restores and retention after a clock was wrong for one backup."""
 
 import pytest
+from msgspec.structs import replace
 
 from swarm_agent.backups.retention import expired
 from swarm_agent.manager.backups import jobs
 from swarm_agent.manager.clock_repair import ClockRepair
-from swarm_agent.model.backup.backups import Snapshot
+from swarm_agent.model.backup.backups import BackupState, Snapshot
 from tests.unit.backups.bench import HOUR, MINUTE
 
 
@@ -20,7 +21,9 @@ async def set_clock(bench, change):
 
 @pytest.mark.parametrize("error", [48 * HOUR, -48 * HOUR], ids=["ahead", "behind"])
 async def test_the_schedule_resumes_and_a_restore_takes_the_last_backup(bench, error):
-    await bench.backed_up("db", schedule="@hourly")  # as a release wrote it
+    await bench.backed_up("db", schedule="@hourly")
+    [first] = bench.snapshots["db"] = [replace(it, number=0) for it in bench.snapshots["db"]]  # as before release 0.7
+    await bench.change(BackupState, "db", snapshots=[first], last=first)
     for change in (error, -error):
         await set_clock(bench, change)
         if not bench.orders():  # a clock that jumps ahead has missed a time

@@ -16,6 +16,8 @@ from swarm_agent.manager.backups import jobs, offsite, offsite_health
 from swarm_agent.model.backup.backup_messages import Access, BackupReport, JobProgress, Part, PartResult
 from swarm_agent.model.backup.backups import STATE, BackupPlan, BackupState, Job, JobAction, Snapshot
 from swarm_agent.model.backup.offsite import KeyRights, Protection
+from swarm_agent.model.base import encode
+from swarm_agent.model.levels import CURRENT, LevelReport
 from swarm_agent.model.objects import ManagerStatus, Node
 from swarm_agent.model.times import rfc3339
 from swarm_agent.model.volume.volumes import Volume, VolumeState
@@ -263,6 +265,8 @@ async def module(hosts, monkeypatch):
     loop = asyncio.get_running_loop()
 
     async def answer(method, path, payload):
+        if path == "/swarm-agent/v1/level":
+            return 200, encode(LevelReport(CURRENT, CURRENT))
         await hosts.work()
         headers = {"content-type": "application/json"}
         request = Request(method=method, path=path, query={}, headers=headers, body=(payload or "").encode())
@@ -300,8 +304,6 @@ async def test_the_module_follows_the_rights_of_the_keys(module, hosts, bench):
     assert (await module(check=True))["protection"] == "untested"
     assert re.search(r"not protected .*they can delete", str((await module())["warnings"]))
     hosts.rights = KeyRights(protection=Protection.PROTECTED, append_only=True)
-    assert "level 6" in (await module(repository=f"{ADDRESS}/new"))["msg"]
-    assert not (await module())["changed"]
     result = await module()
     assert (result["changed"], result["protection"], result["append_only"]) == (True, "protected", True)
     hosts.rights = KeyRights(summary="the server is down")

@@ -195,7 +195,7 @@ def test_the_plan_of_a_deployment_names_a_lower_keep(before, after, warns):
             "Labels": {"swarm.backup.repository": "cluster"} | ({"swarm.backup.keep": keep} if keep else {}),
         }
 
-    warnings = [str(it) for it in check_backup_labels(make_spec(before), make_spec(after), 6)]
+    warnings = [str(it) for it in check_backup_labels(make_spec(before), make_spec(after))]
     assert ["after 7 days" in text for text in warnings] == [True] * warns
 
 

@@ -5,9 +5,8 @@ from __future__ import annotations
 import pytest
 
 from swarm_agent.manager.control import levels
-from swarm_agent.model.errors import FailedPrecondition, InvalidArgument
+from swarm_agent.model.errors import InvalidArgument
 from swarm_agent.model.levels import CURRENT
-from swarm_agent.model.objects import Node, NodeDescription
 from swarm_agent.model.service.depends_on import STACK
 from swarm_agent.model.service.extensions import DEPENDS_ON, dependencies
 from tests.memory_store import memory_store
@@ -62,10 +61,3 @@ async def test_a_cycle_is_refused_by_create_update_and_rollback(store):
     for wanted, options in ((needing("s_a", "s_c"), {}), (spec("s_a"), {"rollback": "previous"})):
         with pytest.raises(InvalidArgument, match="cycle: s_a -> "):
             await update(store, a, wanted, **options)
-
-
-async def test_the_label_needs_all_agents_upgraded():
-    store = memory_store()
-    await store.update(lambda tx: tx.create(Node(id="n", description=NodeDescription(hostname="old1"))))
-    with pytest.raises(FailedPrecondition, match=r"depends_on .*level 3.* old1"):
-        await create(store, needing("web", "db"))

@@ -32,9 +32,12 @@ from swarm_agent.model.specs import (
     TaskSpec,
 )
 from swarm_agent.model.states import TaskState
+from swarm_agent.pki.row_signatures import new_key
 from swarm_agent.store.store import Store
 from swarm_agent.store.view import Change
 from tests.memory_store import memory_store
+
+CLUSTER = Cluster(id="c", row_key=new_key())
 
 replace = msgspec.structs.replace
 STATES = [state for state in TaskState if state is not TaskState.REMOVE]
@@ -147,7 +150,13 @@ def one_change(rng: random.Random, tx: Any, number: int) -> None:
 async def test_applying_all_messages_gives_the_same_state_as_a_new_session(seed: int) -> None:
     rng = random.Random(seed)
     store = memory_store()
-    await store.update(lambda tx: [tx.create(Cluster(id="c")), tx.create(Node(id="me")), tx.create(Node(id="other"))])
+    await store.update(
+        lambda tx: [
+            tx.create(CLUSTER),
+            tx.create(Node(id="me")),
+            tx.create(Node(id="other")),
+        ]
+    )
     outbox, node = Outbox("me", 7946), Knowledge()
     store.subscribe(lambda changes: mark(outbox, changes))
     for number in range(120):
@@ -187,7 +196,7 @@ async def test_a_secret_created_after_its_task_is_sent_when_it_exists() -> None:
     task = Task(
         id="t", node_id="me", status=TaskStatus(state=TaskState.ASSIGNED), spec=TaskSpec(container_spec=container)
     )
-    await store.update(lambda tx: [tx.create(Node(id="me")), tx.create(task)])
+    await store.update(lambda tx: [tx.create(each) for each in (CLUSTER, Node(id="me"), task)])
     outbox.next(store.view())
     await store.update(lambda tx: tx.create(Secret(id="s", spec=SecretSpec(name="s"))))
     (told,) = outbox.next(store.view())
@@ -200,7 +209,9 @@ async def test_networks_are_sent_in_a_stable_order() -> None:
     ingress = Network(id="z", spec=NetworkSpec(name="ingress", ingress=True))
     others = [Network(id=each, spec=NetworkSpec(name=each)) for each in "ba"]
     await store.update(
-        lambda tx: [tx.create(each) for each in (ingress, *others, Node(id="me", attachments={"b": "1", "a": "2"}))]
+        lambda tx: [
+            tx.create(each) for each in (CLUSTER, ingress, *others, Node(id="me", attachments={"b": "1", "a": "2"}))
+        ]
     )
     welcome = Outbox("me", 7946).next(store.view())[0]
     assert isinstance(welcome, Welcome)

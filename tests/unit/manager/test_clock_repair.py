@@ -25,6 +25,7 @@ from swarm_agent.model.specs import (
 )
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import SECOND, rfc3339
+from swarm_agent.pki.row_signatures import new_key
 from tests.memory_store import memory_store
 from tests.sim import virtual_time
 
@@ -46,7 +47,7 @@ class World:
 
     async def start(self) -> None:
         node = Node(id="node", spec=NodeSpec(role="worker", availability="active"))
-        await self.store.update(lambda tx: [tx.create(Cluster(id="cluster")), tx.create(node)])
+        await self.store.update(lambda tx: [tx.create(Cluster(id="cluster", row_key=new_key())), tx.create(node)])
         await self.lead()
 
     async def lead(self) -> None:

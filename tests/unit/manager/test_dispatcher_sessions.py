@@ -35,7 +35,7 @@ from swarm_agent.model.session import (
 )
 from swarm_agent.model.specs import ConfigSpec, Driver, IPAMConfig, IPAMOptions, NetworkSpec, SecretSpec
 from swarm_agent.model.states import TaskState
-from tests.unit.manager.dispatcher_world import Peer, World, replace, simulate, task, using
+from tests.unit.manager.dispatcher_world import AGENT, Peer, World, replace, simulate, task, using
 
 # --- sessions --------------------------------------------------------------------------------------------------------
 
@@ -300,9 +300,9 @@ def test_a_rebooted_host_replaces_its_dead_session_although_old_heartbeats_still
     async def scenario(world: World) -> None:
         await world.create(Node(id="n"))
         before, after = Peer(world.dispatcher, "n"), Peer(world.dispatcher, "n")
-        before.say(Hello(description=NodeDescription(), advertise="10.9.0.1", origin=Origin("first boot")))
+        before.say(Hello(description=NodeDescription(agent=AGENT), advertise="10.9.0.1", origin=Origin("first boot")))
         await before.welcome()
-        after.say(Hello(description=NodeDescription(), advertise="10.9.0.1", origin=Origin("second boot")))
+        after.say(Hello(description=NodeDescription(agent=AGENT), advertise="10.9.0.1", origin=Origin("second boot")))
         await world.beat(before, duplicates.PATIENCE - 1)
         assert await after.welcome() and await before.closed()
 
@@ -316,7 +316,9 @@ def test_a_node_that_moves_into_a_cluster_network_is_refused_each_time(advertise
         await world.create(Node(id="n"), Network(id="net", spec=NetworkSpec(name="back"), ipam_options=ipam))
         for _ in range(2):
             peer = Peer(world.dispatcher, "n")
-            peer.say(Hello(description=NodeDescription(), advertise=advertise, data_path=DataPath(data_path)))
+            peer.say(
+                Hello(description=NodeDescription(agent=AGENT), advertise=advertise, data_path=DataPath(data_path))
+            )
             assert await peer.closed()
             status = world.node().status
             assert status.state == "down" and "covers" in status.message and "10.9.0.7" in status.message

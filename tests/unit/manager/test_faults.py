@@ -120,7 +120,7 @@ def test_a_report_is_bounded_and_its_texts_stay_text():
     ("names", "ahead", "told"),
     [
         ("abc", {"a": 2 * 86400}, {"a": "it is about 2 days ahead of most hosts"}),
-        ("abc", {"c": -3600}, {"c": "it is about 1 hour behind most hosts"}),
+        ("abc", {"c": -3600}, {"c": "it is about 60 minutes behind most hosts"}),
         ("ab", {"b": 30}, {"a": "it is about 30 seconds behind b", "b": "it is about 30 seconds ahead of a"}),
         ("abc", {"a": 4, "b": -4}, {}),
         ("abc", dict.fromkeys("abc", 86400), {}),

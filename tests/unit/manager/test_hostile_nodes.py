@@ -6,6 +6,7 @@ import asyncio
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
 from swarm_agent.manager.dispatcher import reported
 from swarm_agent.manager.dispatcher.assignments import gossip_seeds
@@ -14,7 +15,7 @@ from swarm_agent.model.session import Describe, Hello
 from swarm_agent.model.specs import PortConfig, Resources
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import parse_rfc3339
-from tests.unit.manager.dispatcher_world import Peer, World, simulate, task
+from tests.unit.manager.dispatcher_world import AGENT, Peer, World, simulate, task
 
 
 def test_a_huge_error_is_truncated_and_does_not_block_other_reports() -> None:
@@ -75,7 +76,7 @@ def test_a_description_beyond_the_limits_ends_the_session_and_changes_nothing(to
         assert await peer.closed()
         assert world.node().description == before
         again = Peer(world.dispatcher, "n")
-        again.say(Hello(description=told, advertise="10.9.0.1"))
+        again.say(Hello(description=replace(told, agent=AGENT), advertise="10.9.0.1"))
         assert await again.closed()
         assert world.node().description == before
 

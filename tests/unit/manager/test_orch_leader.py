@@ -46,10 +46,12 @@ from swarm_agent.model.specs import (
 )
 from swarm_agent.model.states import TaskState as S
 from swarm_agent.model.times import rfc3339
+from swarm_agent.pki.row_signatures import new_key
 from swarm_agent.store.store import Store
 from tests.memory_store import memory_store
 from tests.sim.virtual_time import clock, run
 from tests.support.waiting import until
+from tests.unit.manager.dispatcher_world import AGENT
 
 
 class Agent:
@@ -60,7 +62,9 @@ class Agent:
         self.tasks: dict[str, Task] = {}
         self.said: asyncio.Queue[bytes | None] = asyncio.Queue()
         platform = Platform(architecture="x86_64", os="linux")
-        self._say(Hello(description=NodeDescription(hostname=node_id, platform=platform), advertise=address))
+        self._say(
+            Hello(description=NodeDescription(hostname=node_id, platform=platform, agent=AGENT), advertise=address)
+        )
 
     def _say(self, message: Hello | Heartbeat | Statuses) -> None:
         self.said.put_nowait(encode_message(message))
@@ -92,7 +96,7 @@ def test_a_service_is_created_updated_and_removed_through_all_loops() -> None:
         ids = ["node1", "node2"]
 
         def found(tx) -> None:  # type: ignore[no-untyped-def]
-            tx.create(Cluster(id="cluster", default_addr_pool=["10.0.0.0/8"], subnet_size=24))
+            tx.create(Cluster(id="cluster", default_addr_pool=["10.0.0.0/8"], subnet_size=24, row_key=new_key()))
             tx.create(Network(id="ingress", spec=NetworkSpec(name="ingress", ingress=True)))
             for id_ in ids:
                 tx.create(Node(id=id_, spec=NodeSpec(role="worker", availability="active")))

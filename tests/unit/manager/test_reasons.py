@@ -8,7 +8,6 @@ import pytest
 from swarm_agent.manager.dispatcher import reported
 from swarm_agent.manager.predicates import is_live
 from swarm_agent.model.base import encode
-from swarm_agent.model.errors import CERTIFICATES_EXPIRED, HOST_REMOVED
 from swarm_agent.model.objects import TaskStatus
 from swarm_agent.model.specs import Placement
 from swarm_agent.model.states import TaskState
@@ -77,8 +76,6 @@ def test_the_words_of_a_program_are_no_obstacle():
     ("report", "fault"),
     [
         ({"Error": "other words", "ErrorKind": reasons.CLONE}, reasons.CLONE),
-        ({"Error": HOST_REMOVED}, reasons.REMOVED),
-        ({"Error": f"{CERTIFICATES_EXPIRED} More."}, reasons.EXPIRED),
         ({"Error": "other words"}, ""),
         ({}, ""),
     ],

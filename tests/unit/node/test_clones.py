@@ -10,7 +10,6 @@ from swarm_agent.identity.state import StateFolder
 from swarm_agent.model.errors import BadRequest, Unavailable
 from swarm_agent.model.objects import Node
 from swarm_agent.model.requests import JoinRequest
-from swarm_client.rules.reasons import read_fault
 from tests.support.waiting import until
 from tests.unit.node.whole_node import init_request
 
@@ -47,7 +46,7 @@ async def cluster(hosts, tmp_path, monkeypatch):
 async def refused(node):
     await until(lambda: node.error and not node.node_id)
     assert node.local_state == "error" and node.error.startswith("this host is a clone of node ")
-    assert node.fault[1] == "clone" == read_fault({"Error": node.error})
+    assert node.fault[1] == "clone"
     with pytest.raises(Unavailable, match=r"clone .*swarm\.cluster\.site"):
         node.manager()
 

@@ -18,12 +18,13 @@ from swarm_agent.node.news import NodeNews
 from swarm_agent.node.session import SessionClient
 from swarm_agent.system.background import end
 from tests.support.waiting import until
+from tests.unit.manager.dispatcher_world import AGENT
 
 
 class Knowledge:
     """A fake node. It holds what gossip and raft know, and reports when its sessions began and ended."""
 
-    description = NodeDescription(hostname="h2")
+    description = NodeDescription(hostname="h2", agent=AGENT)
     host_uses = ()
     process = "p"
 

@@ -53,10 +53,10 @@ WEB = Task(
 )
 
 
-async def told(key: str = KEY, *, signed: bool = True) -> tuple[Welcome, Assignments]:
+async def told(key: str = KEY) -> tuple[Welcome, Assignments]:
     """The messages that the leader sends to the node "worker", which runs the task above."""
     store = memory_store()
-    await store.update(lambda tx: tx.create(Cluster(id="c", row_key=key, rows_signed=signed)))
+    await store.update(lambda tx: tx.create(Cluster(id="c", row_key=key, rows_signed=True)))
     await store.update(lambda tx: tx.create(Node(id="worker", attachments={"n1": "10.0.1.9/24"})))
     await store.update(lambda tx: tx.create(WEB))
     outbox = Outbox("worker", 7946)
@@ -149,8 +149,6 @@ async def test_a_peer_row_must_have_the_addresses_and_wireguard_key_from_the_ses
         assert believed(msgspec.structs.replace(peer, **lie)) == [], lie
 
 
-async def test_signatures_are_not_required_until_all_agents_support_them() -> None:
-    welcome, _ = await told(signed=False)
-    assert welcome.row_key == ""
+async def test_signatures_are_not_required_while_a_leader_of_0_10_sends_no_key() -> None:
     row = row_of_task(WEB)
-    assert TrustedRows(ENDPOINTS, decode_endpoint).read(Heard("old", [row]), "other", welcome.row_key) == [("old", row)]
+    assert TrustedRows(ENDPOINTS, decode_endpoint).read(Heard("old", [row]), "other", "") == [("old", row)]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 
+import pytest
 import yaml
 from msgspec.structs import replace
 
@@ -139,6 +140,13 @@ async def test_a_service_page_shows_slot_history_and_update_progress() -> None:
     assert page.update.waits_for == "starting on node host1, in state starting (starting)"
     assert page.can_roll_back
     assert page.reach == ["http://10.1.1.1:8080", "shop_web on network net1"]
+
+
+@pytest.mark.parametrize("value", ["1e3", "0o7", "y", "no", "1:20", "null", ""])
+def test_a_compose_file_quotes_text_that_yaml_could_read_as_another_type(value: str) -> None:
+    container = replace(SPEC.task_template.container_spec, env=[f"VALUE={value}"])
+    spec = replace(SPEC, task_template=replace(SPEC.task_template, container_spec=container))
+    assert f"VALUE: '{value}'\n" in compose(memory_store().view(), Service(id="s", spec=spec))
 
 
 def test_a_compose_file_declares_its_volumes_and_escapes_dollar_signs() -> None:

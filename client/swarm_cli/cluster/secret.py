@@ -31,6 +31,7 @@ from swarm_client.api.parts import labels_of
 from swarm_client.resources.blobs import users_of
 from swarm_client.resources.cluster import read_labels
 from swarm_client.resources.volumes import list_managed_volumes
+from swarm_client.rules.words import format_stamp
 
 from .console import read_input
 
@@ -102,7 +103,7 @@ def ls(client: Client, console: Console, as_json: bool) -> None:
     table = TextTable("NAME", "CREATED", "USED BY")
     for row in rows:
         users = [*row["UsedBy"], *(f"backups of {volume}" for volume in row["Opens"])]
-        table.add_row(row["Name"], f"{row['CreatedAt'][:19].replace('T', ' ')} UTC", ", ".join(users))
+        table.add_row(row["Name"], format_stamp(row["CreatedAt"]), ", ".join(users))
     console.print(table)
 
 

@@ -8,6 +8,7 @@ import re
 import secrets
 import time
 from pathlib import Path
+from urllib.parse import urlsplit
 
 from rich.console import Console
 
@@ -69,7 +70,7 @@ def ui(
         raise ClientError("use --cert, --key and --listen together")
     swarm = read_membership(client)
     if not swarm.get("ControlAvailable") and not listen:  # with --listen, serve anyway: it may be promoted
-        managers = [peer["Addr"].rpartition(":")[0].strip("[]") for peer in swarm.get("RemoteManagers") or []]
+        managers = [urlsplit(f"//{peer['Addr']}").hostname or "" for peer in swarm.get("RemoteManagers") or []]
         raise ClientError(worker_error(managers) if managers else "this host is in no cluster")
     from swarm_agent.webui import run as gateway  # imports a web server, which no other command needs
 

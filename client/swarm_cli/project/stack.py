@@ -23,6 +23,7 @@ from swarm_client.resources import repositories
 from swarm_client.resources.history import read_history
 from swarm_client.resources.previews import find_preview
 from swarm_client.rules.findings import Finding
+from swarm_client.rules.words import format_age
 
 from .files import find_stack, is_named
 
@@ -148,6 +149,4 @@ def format_local_time(text: str) -> str:
 
 def age(text: str) -> str:
     """How long ago that was."""
-    seconds = max(0, int(time.time() - datetime.fromisoformat(text).timestamp()))
-    unit, length = next((it for it in (("d", 86400), ("h", 3600), ("min", 60)) if seconds >= 2 * it[1]), ("s", 1))
-    return f"{seconds // length} {unit}"
+    return format_age(time.time() - datetime.fromisoformat(text).timestamp(), short=True)

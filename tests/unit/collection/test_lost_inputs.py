@@ -5,7 +5,7 @@ import re
 import pytest
 
 from swarm_agent.model.volume.volumes import Volume
-from swarm_client.deploy.checks.emptied import read_entries
+from swarm_client.deploy.checks.emptied import list_set_variables
 from swarm_client.deploy.data.project_folders import name_folder_volume
 from swarm_client.deploy.progress import FAILED, Status, Watch
 
@@ -198,7 +198,11 @@ async def test_a_required_variable_has_a_remedy(shop):
 @pytest.mark.parametrize("end", ["\n", "\r\n", "\r"])
 def test_a_deployed_env_file_is_read_as_editors_save_it(encoding, end):
     data = f"A=1{end}B=2{end}".encode(encoding)
-    assert read_entries(data.decode(errors="surrogateescape")) == {"A": "1", "B": "2"}
+    assert list_set_variables(data.decode(errors="surrogateescape")) == {"A", "B"}
+
+
+def test_a_deployed_env_file_may_have_another_dialect():
+    assert list_set_variables('[main]\nsome words\nA = it\'s\nB=""\nexport C="open\n') == {"A", "C"}
 
 
 async def test_a_change_by_hand_is_not_blamed_on_an_equal_value(shop, team):

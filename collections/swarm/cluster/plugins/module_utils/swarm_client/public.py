@@ -24,6 +24,7 @@ from .project.plan_text import format_origin, format_plan
 from .project.preparing import check_project_name, load_branch, load_project_with_variables, prepare_project
 from .resources.preview_setups import change_setup
 from .resources.previews import build_settings, read_login
+from .rules.address_ranges import decode_text
 from .rules.findings import Consent
 from .rules.remedies import advise_commands
 from .transport import manager
@@ -263,7 +264,7 @@ def _find_files(request: Request, start: str, findings: Findings, recall: Recall
 
 def _refuse_unused(variables: Mapping[str, str], request: Request) -> None:
     """Refuse a name that the files only define, or never mention. A typo would deploy the variable's default."""
-    text = b"\n".join(request.files.values()).replace(b"\0", b"").decode(errors="replace")  # UTF-16 has NULs
+    text = "\n".join(map(decode_text, request.files.values()))
     for name in variables:
         if not name.startswith(("COMPOSE_", "DOCKER_")) and not re.search(rf"\b{re.escape(name)}\b(?!=)", text):
             raise ClientError(

@@ -1,7 +1,4 @@
-"""Substitutes variables, and parses the files that define them.
-
-Env files have two dialects. Compose's has quotes, comments and variables. In the raw one, which `docker run` and
-`docker stack deploy` read, the value is the rest of the line."""
+"""Substitutes variables, and reads the files that define them."""
 
 from __future__ import annotations
 
@@ -10,6 +7,7 @@ from collections import ChainMap
 from collections.abc import Callable, Iterator, Mapping
 
 from ..deploy.desired import Blank
+from ..rules import env_syntax
 from .nodes import ComposeError, Findings
 from .yaml_text import DEEPEST, MOST_CHARACTERS, decode_text
 
@@ -18,22 +16,6 @@ _VARIABLE = re.compile(
     r"\{(?:(?P<braced>[_a-zA-Z][_a-zA-Z0-9]*)(?:\}|(?P<operator>:?[-?+])(?=[^}]*\})))?)"
 )
 _REFERENCE = re.compile(r"\$(?:\$|(\w+)|\{(\w+)(?:(:?-)([^${}]*))?\})", re.ASCII)
-_ENTRY = re.compile(r"(?:export[ \t]+)?(?P<name>[\w.\[\]-]+)[ \t]*(?:(?P<sign>[=:])[^\S\n]*|(?=\n|\Z))")
-_RAW_ENTRY = re.compile(r"(?:export[^\S\n]+)?(?P<name>[^=\n]*)(?P<sign>=)?")
-_SKIPPED = re.compile(r"(?:\s+|#.*)*")
-_QUOTED = {quote: re.compile(rf"{quote}((?:[^{quote}\\]|\\.)*){quote}", re.DOTALL) for quote in "'\""}
-_ESCAPES = {
-    "n": "\n",
-    "r": "\r",
-    "t": "\t",
-    "a": "\a",
-    "b": "\b",
-    "f": "\f",
-    "v": "\v",
-    "\\": "\\",
-    '"': '"',
-    "$": "$$",
-}
 
 Unset = Callable[[str], None]
 """Gets the name of a variable that is used but has no value."""
@@ -145,38 +127,9 @@ def parse_env_file(
 
 
 def parse_entries(data: bytes, file: str, *, raw: bool = False) -> Iterator[tuple[int, str, str | None]]:
-    """Yield the line, name and unexpanded value of each entry of an env file. A name alone has the value None."""
+    """Yield the line, name and unexpanded value of each entry of an env file. Raises ComposeError."""
     text = decode_text(data, file)
-    position, line, counted = 0, 1, 0
-    while (position := _skip_comments(text, position)) < len(text):
-        line, counted = line + text.count("\n", counted, position), position
-        entry = (_RAW_ENTRY if raw else _ENTRY).match(text, position)
-        if entry is None:
-            raise ComposeError(f"{file}:{line}: the line is not NAME=VALUE")
-        try:
-            template, position = _read_template(text, entry.end(), raw) if entry["sign"] else (None, entry.end())
-        except ValueError as error:
-            raise ComposeError(f"{file}:{line}: {entry['name']}: {error}") from None
-        if (name := entry["name"].rstrip()) and not name.startswith("#"):
-            yield line, name, template
-
-
-def _skip_comments(text: str, position: int) -> int:
-    skipped = _SKIPPED.match(text, position)
-    return skipped.end() if skipped else position
-
-
-def _read_template(text: str, start: int, raw: bool) -> tuple[str, int]:
-    """Return the value that starts at `start`, and where it ends."""
-    quote = text[start : start + 1]
-    if raw or quote not in _QUOTED:
-        end = len(text) if (end := text.find("\n", start)) < 0 else end
-        value = text[start:end]
-        return value.replace("$", "$$") if raw else value.partition(" #")[0].rstrip(), end
-    quoted = _QUOTED[quote].match(text, start)
-    if quoted is None:
-        raise ValueError(f"the closing {quote} is missing")
-    if quote == "'":
-        return quoted[1].replace("\\'", "'").replace("$", "$$"), quoted.end()
-    unescaped = re.sub(r"\\(.)", lambda escape: _ESCAPES.get(escape[1], escape[0]), quoted[1])
-    return unescaped, quoted.end()
+    try:
+        yield from env_syntax.parse_entries(text, raw=raw)
+    except ValueError as error:
+        raise ComposeError(f"{file}:{error}") from None

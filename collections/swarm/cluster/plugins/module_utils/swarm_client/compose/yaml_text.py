@@ -6,8 +6,8 @@ PyYAML's own loader implements YAML 1.1, so only its parser is used.
 
 from __future__ import annotations
 
-import codecs
 import itertools
+import json
 import re
 from collections.abc import Callable, Iterator
 from dataclasses import replace
@@ -34,14 +34,13 @@ _STANDARD = "tag:yaml.org,2002:"
 
 def decode_text(data: bytes, file: str) -> str:
     """Decode a text file as editors save it: UTF-8 or UTF-16, with or without a byte order mark, any line ends."""
-    encoding = "utf-16" if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) else "utf-8-sig"
     try:
-        text = data.decode(encoding)
+        text = data.decode(json.detect_encoding(data))
     except UnicodeDecodeError as error:
         line = data.count(b"\n", 0, error.start) + 1
         raise ComposeError(f"{file}:{line}: the text is not UTF-8; save the file as UTF-8") from None
     if "\0" in text:
-        raise ComposeError(f"{file}: the file contains NUL characters, so it may be UTF-16 or binary; save it as UTF-8")
+        raise ComposeError(f"{file}: the file contains NUL characters, so it may be binary; save it as UTF-8")
     return text.replace("\r\n", "\n") if "\n" in text else text.replace("\r", "\n")
 
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections import Counter
 from dataclasses import dataclass, field, replace
-from datetime import datetime, timedelta
 
 from ..api.parts import (
     answer_check_of,
@@ -24,6 +23,7 @@ from ..rules import job_labels, reasons
 from ..rules.programs import SETTING_UP
 from ..rules.restart_labels import UNTIL_SUCCESS
 from ..rules.values import SECOND
+from ..rules.words import parse_stamp
 from .desired import COMPOSE_LABEL
 
 WAITING, WORKING, LIVE, UP, READY, FAILED = "waiting", "working", "live", "up", "ready", "failed"
@@ -33,7 +33,7 @@ LONG_MONITOR = 10 * SECOND
 """The default monitor period without a health check. Such a task counts as running while its program still loads."""
 HOLD = 2.0  # seconds in which the leader creates the tasks of a global service
 LONGEST_HOLD = 60  # seconds for which the replacement of a crashed task must outlive it
-SETTLED = timedelta(minutes=1)  # after this time without a change, a service's failed tasks are history
+SETTLED = 60  # seconds without a change, after which a service's failed tasks are history
 GIVEN_UP = 1.0  # seconds without a replacement after which a failed task counts as final
 WITH_REQUESTS = 1.5  # times its grace period that a stop may take, because open requests come before the signal
 ATTEMPTS = 3  # ended tasks in one slot that fail the deployment
@@ -351,8 +351,8 @@ def has_exited(tasks: list[Task]) -> bool:
 
 def collect_settled_ids(tasks: list[Task], now: str) -> frozenset[str]:
     """Return the ids of the tasks whose state is old. `now` is the cluster's time, because the user's may differ."""
-    limit = (datetime.fromisoformat(now[:19]) - SETTLED).isoformat()
-    return frozenset(task["ID"] for task in tasks if (task["Status"].get("Timestamp") or now) < limit)
+    limit = parse_stamp(now) - SETTLED
+    return frozenset(task["ID"] for task in tasks if parse_stamp(task["Status"].get("Timestamp") or now) < limit)
 
 
 def _describe_wait(service: Service, tasks: list[Task], earlier: frozenset[str]) -> str:

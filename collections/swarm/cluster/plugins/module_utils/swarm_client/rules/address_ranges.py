@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-import codecs
 import contextlib
+import json
 import re
 from ipaddress import IPv4Network
 
@@ -18,9 +18,8 @@ _COMMENT = re.compile(r"^\s*(?:[#;]|//|/\*|\*\s|--\s|<!--).*|\s#.*")
 
 def decode_text(data: bytes) -> str:
     """Return a file's text, also if Windows has saved it; "" if the file is binary."""
-    if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
-        return data.decode("utf-16", errors="replace")
-    return "" if b"\0" in data else data.decode("utf-8-sig", errors="replace")
+    text = data.decode(json.detect_encoding(data), errors="replace")
+    return "" if "\0" in text else text
 
 
 def find_ranges(text: str) -> list[str]:

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from datetime import datetime
 
+_TIME_UNITS = (("day", "d", 86400), ("hour", "h", 3600), ("minute", "min", 60), ("second", "s", 1))
+
 
 def format_count(number: float, one: str, many: str = "") -> str:
     """Return the number with its noun: "1 slot", "2 slots".
@@ -39,12 +41,11 @@ def format_percent(value: float) -> str:
     return f"{value:.1f}%"
 
 
-def format_age(seconds: float) -> str:
-    """Format a length of time in its largest useful unit: "90 minutes", "7 hours"."""
-    for unit, length in (("day", 86400), ("hour", 3600), ("minute", 60)):
-        if seconds >= 2 * length:
-            return format_count(seconds // length, unit)
-    return format_count(max(0, seconds // 1), "second")
+def format_age(seconds: float, *, short: bool = False) -> str:
+    """Format a length of time in its largest useful unit: "90 minutes", "7 hours"; if `short`, "90 min", "7 h"."""
+    unit, symbol, length = next((it for it in _TIME_UNITS if seconds >= 2 * it[2]), _TIME_UNITS[-1])
+    count = int(max(0, seconds // length))
+    return f"{count} {symbol}" if short else format_count(count, unit)
 
 
 def join_names(names: Sequence[str], most: int = 3) -> str:
@@ -70,4 +71,4 @@ def format_stamp(stamp: str) -> str:
 
 def parse_stamp(stamp: str) -> float:
     """Return a time of the API in whole seconds since the epoch."""
-    return datetime.fromisoformat(f"{stamp[:19]}+00:00").timestamp()
+    return datetime.fromisoformat(stamp).timestamp() // 1

@@ -20,7 +20,7 @@ from ..desired import STAND_IN_HEADER
 from ..state import State
 from ..traffic import guards, loopback
 from .differences import find_entry
-from .emptied import read_entries
+from .emptied import list_set_variables
 from .spec_parts import Parts, read_both_versions
 from .variables import OLD_VALUE, SHORTEST
 
@@ -84,7 +84,7 @@ def _find_config_values(present: Parts, former: Parts, rotated: dict[str, str]) 
     for part, text in present.items():
         if not part.startswith("file ") or former.get(part, text) == text:
             continue
-        entries = read_entries(text) if text.startswith(STAND_IN_HEADER) else {}
+        entries = list_set_variables(text) if text.startswith(STAND_IN_HEADER) else set()
         for name, value in rotated.items():
             if (name in entries or (len(value) >= SHORTEST and value in text)) and not _is_tag(value, present):
                 yield name

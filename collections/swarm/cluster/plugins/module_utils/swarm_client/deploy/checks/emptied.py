@@ -7,7 +7,6 @@ those parts have now, and the history shows whether the input had a value.
 from __future__ import annotations
 
 import base64
-import codecs
 import re
 from collections.abc import Iterator
 
@@ -15,6 +14,8 @@ from ...api.objects import Blob
 from ...resources import blobs, inputs
 from ...resources.inputs import NOWHERE, PROJECT
 from ...resources.origins import Entry, Origin
+from ...rules.address_ranges import decode_text
+from ...rules.env_syntax import parse_entries
 from ...rules.findings import Finding, Kind, Severity
 from ..changes import Plan
 from ..desired import EMPTY, OWN_HEADER, STAND_IN_HEADER, Blank, Desired, Use
@@ -31,18 +32,16 @@ EMPTIED = Kind(
 )
 _TEXTS = ("variable ", "label ", "config ", "file ")
 _SET_IT = "Set the variable, or store it for everybody with `swarm env set`."
-_ENTRY = re.compile(
-    r"""^[ \t]*(?:export[ \t]+)?([\w.-]+)[ \t]*=[ \t]*("(?:[^"\\]|\\.)*"|'[^']*'|[^\r\n]*)""", re.MULTILINE | re.DOTALL
-)
 
 
-def read_entries(text: str) -> dict[str, str]:
-    """Return the variables of an env file that have a value, without the quotes around it."""
-    data = text.encode(errors="surrogateescape")
-    if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
-        text = data.decode("utf-16", errors="replace")
-    text = re.sub(r"\r\n?", "\n", text.removeprefix("\ufeff"))
-    return {name: bare for name, value in _ENTRY.findall(text) if (bare := value.partition(" #")[0].strip(" '\""))}
+def list_set_variables(content: str) -> set[str]:
+    """Return the variables of a mounted env file that have a value. Its application may read another dialect."""
+    text = re.sub(r"\r\n?", "\n", decode_text(content.encode(errors="surrogateescape")))
+    try:
+        entries = list(parse_entries(text))
+    except ValueError:
+        entries = list(parse_entries(text, raw=True))
+    return {name for _line, name, value in entries if (value or "").strip(" '\"")}
 
 
 def check_emptied(desired: Desired, state: State, plan: Plan, origin: Origin) -> Iterator[Finding]:
@@ -147,7 +146,7 @@ def _check_stand_ins(short: str, deployed: Parts, planned: Parts, desired: Desir
         own = deployed.get(part, "")
         if own.startswith(STAND_IN_HEADER):  # `swarm env rm` may delete the others
             own = own.partition(f"\n{OWN_HEADER}\n")[2]
-        lost = sorted(read_entries(own).keys() - read_entries(text).keys())
+        lost = sorted(list_set_variables(own) - list_set_variables(text))
         names = [name for name in lost if not name.startswith("COMPOSE_")]
         fact = f"the {part} would lose {', '.join(names)}, which the cluster does not store"
         for name in names:

@@ -21,6 +21,7 @@ from ...api.failover import write_once
 from ...api.parts import labels_of
 from ...api.schema import Config, ConfigSpec
 from ...rules.locks import name_lock
+from ...rules.words import format_stamp
 
 EXPIRY, RENEWAL, POLL = 30.0, 5.0, 0.5  # seconds
 HOLDER = "swarm.deploy.holder"
@@ -90,8 +91,8 @@ def _take_lock(client: Client, stack: str, timeout: float, waiting: Callable[[st
 
     while True:
         if other := _find_config(client, name):  # a read comes first, because it waits out an election
-            since = other["CreatedAt"][:19].replace("T", " ")
-            text = f"{labels_of(other).get(HOLDER, 'somebody')} has been deploying {stack} since {since} UTC"
+            since = format_stamp(other["CreatedAt"])
+            text = f"{labels_of(other).get(HOLDER, 'somebody')} has been deploying {stack} since {since}"
             waiting(text)
             if not _await_release(client, other, deadline):
                 raise ClientError(f"{text}, and has not finished; nothing was changed")

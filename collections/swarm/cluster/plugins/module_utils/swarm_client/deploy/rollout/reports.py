@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 import struct
 from collections import Counter
-from datetime import UTC, datetime
 
 from ...api.answers import Json
 from ...api.client import Client
@@ -18,7 +17,7 @@ from ...resources.blobs import NAMESPACE
 from ...resources.ends import read_causes
 from ...resources.patch import read
 from ...resources.publications import list_port_addresses
-from ...rules.words import format_count
+from ...rules.words import format_count, parse_stamp
 from ..progress import is_rolled_back, is_setting_up
 
 LOG_LINES = 20
@@ -130,7 +129,7 @@ def quote_running_tasks(client: Client, tasks: dict[str, list[Task]]) -> list[st
 
 def describe_failed_requests(client: Client, stack: str, since: str) -> list[str]:
     """Return the paths that have failed most often since this time of the cluster, and the command that lists all."""
-    seconds, counts = int(datetime.fromisoformat(since[:19]).replace(tzinfo=UTC).timestamp()), Counter[str]()
+    seconds, counts = int(parse_stamp(since)), Counter[str]()
     with contextlib.suppress(ClientError):  # the command still helps
         search = logs.Search(client.with_timeout(SEARCH_SECONDS), stack, requests=1, since=seconds, limit=1000)
         for line in search.read_lines():

@@ -8,7 +8,7 @@ import sys
 LIBRARIES = {
     *("aiohttp", "aiohappyeyeballs", "aiosignal", "attr", "frozenlist", "idna", "multidict", "propcache", "yarl"),
     *("cryptography", "_cffi_backend", "_openssl"),
-    *("dnslib", "msgspec", "typing_extensions"),
+    *("cronsim", "dnslib", "msgspec", "typing_extensions"),
 }
 """aiohttp takes 10 MiB, cryptography 10, the others one or less (docs/benchmarks/components.md)."""
 

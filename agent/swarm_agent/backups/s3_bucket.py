@@ -1,6 +1,6 @@
 """Sends the few requests to S3 that restic cannot. Blocking.
 
-They do not justify a client library, so they are signed here, with AWS Signature Version 4.
+They are signed with AWS Signature Version 4. docs/design/architecture.md says why no library does that.
 """
 
 from __future__ import annotations

@@ -22,9 +22,9 @@ def _to_seconds(seconds: int) -> str:
 
 def parse_rfc3339(text: str) -> int:
     """Nanoseconds since the epoch. Raises ValueError on anything that is not RFC 3339."""
-    head, _, tail = text.partition(".")
+    head, _, tail = text.partition(".")  # datetime would drop the nanoseconds
     if not tail:
-        return int(datetime.datetime.fromisoformat(text.replace("Z", "+00:00")).timestamp()) * SECOND
+        return int(datetime.datetime.fromisoformat(text).timestamp()) * SECOND
     zone = tail.lstrip("0123456789")
     digits = tail.removesuffix(zone)
     whole = int(datetime.datetime.fromisoformat(head + (zone or "Z")).timestamp())

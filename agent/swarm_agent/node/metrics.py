@@ -1,7 +1,6 @@
 """The agent's metrics in Prometheus' text format, read from its parts on request (docs/reference/monitoring.md).
 
 `node` and `cluster` have the names, types, labels and buckets of Docker Swarm, so dashboards made for it work.
-prometheus-client would add 3 MiB to every worker's memory for a registry that the agent does not need.
 """
 
 from __future__ import annotations

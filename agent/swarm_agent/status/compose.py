@@ -6,12 +6,13 @@ because they already exist.
 
 from __future__ import annotations
 
-import json
 import re
+import sys
 from collections.abc import Mapping
 from functools import partial
 from typing import Any
 
+import yaml
 from msgspec.structs import replace
 
 from swarm_agent.access.previews import locate_variables
@@ -20,14 +21,13 @@ from swarm_agent.model import specs
 from swarm_agent.model.objects import Network, Service
 from swarm_agent.model.service.depends_on import STACK
 from swarm_agent.model.stack.variables import Variable, VariableRecord
-from swarm_agent.model.times import SECOND
 from swarm_agent.store.view import Reader
+from swarm_client.rules.values import format_duration
 
 HIDDEN = "…"
 _SHORTEST = 4  # a shorter value would be found in any label
-_PLAIN = re.compile(r"[A-Za-z/][A-Za-z0-9_./-]*(:[A-Za-z0-9_./-]+)*")
-_WORDS = ("true", "false", "yes", "no", "on", "off", "null", "y", "n")
-_UNITS = ((3600 * SECOND, "h"), (60 * SECOND, "m"), (SECOND, "s"), (SECOND // 1000, "ms"))
+_AMBIGUOUS = re.compile(r"([-+.\d][\w.+-]*|[yYnN])$")
+"""Text that Docker's YAML may read as a number or a boolean, although PyYAML does not: 1e3, 0o7, y."""
 
 
 def compose(view: Reader, service: Service, *, redact: bool = False) -> str:
@@ -59,7 +59,8 @@ def compose(view: Reader, service: Service, *, redact: bool = False) -> str:
         "secrets": {one.secret_name: {"external": True} for one in container.secrets},
         "configs": {one.config_name: {"external": True} for one in container.configs},
     }
-    return "\n".join(_lines(_without_empty(document))) + "\n"
+    escaped = _escape_dollars(_without_empty(document))
+    return yaml.dump(escaped, Dumper=_Dumper, sort_keys=False, allow_unicode=True, width=sys.maxsize)
 
 
 def _without_commands(container: specs.ContainerSpec) -> specs.ContainerSpec:
@@ -219,10 +220,8 @@ def _update(config: specs.UpdateConfig | None) -> dict[str, Any] | None:
 
 
 def duration(ns: int | None) -> str | None:
-    """Format nanoseconds as a compose duration, such as "90s". Returns None for 0 or None."""
-    if not ns:
-        return None
-    return next((f"{ns // unit}{name}" for unit, name in _UNITS if ns % unit == 0), f"{ns // 1000}us")
+    """Format nanoseconds as a compose duration, such as "1m30s". Returns None for 0 or None."""
+    return format_duration(ns) if ns else None
 
 
 # --- YAML ------------------------------------------------------------------------------------------------------------
@@ -240,27 +239,17 @@ def _without_empty(value: Any) -> Any:
     return [_without_empty(part) for part in value] if isinstance(value, list) else value
 
 
-def _lines(value: Any) -> list[str]:
-    """The lines of a mapping or list, without indentation."""
+def _escape_dollars(value: Any) -> Any:
+    """Double each $ in the values, because a single one starts a variable."""
     if isinstance(value, dict):
-        return [line for key, part in value.items() for line in _entry(f"{_scalar(key)}:", part)]
-    return [line for part in value for line in _entry("-", part)]
+        return {key: _escape_dollars(part) for key, part in value.items()}
+    if isinstance(value, list):
+        return [_escape_dollars(part) for part in value]
+    return value.replace("$", "$$") if isinstance(value, str) else value
 
 
-def _entry(start: str, part: Any) -> list[str]:
-    """The lines of one mapping entry (`start` is "KEY:") or list item (`start` is "-")."""
-    if not isinstance(part, dict | list) or not part:
-        return [f"{start} {_scalar(part).replace('$', '$$')}".rstrip()]  # a single $ starts a variable
-    below = _lines(part)
-    if start == "-":
-        start = f"- {below.pop(0)}"
-    return [start, *(f"  {line}" for line in below)]
+class _Dumper(yaml.SafeDumper):
+    """Quotes ambiguous text."""
 
 
-def _scalar(value: Any) -> str:
-    """Format a scalar as JSON, which is also valid YAML. Plain words need no quotes."""
-    if value is None:
-        return ""
-    if isinstance(value, str) and _PLAIN.fullmatch(value) and value.lower() not in _WORDS:
-        return value
-    return json.dumps(value, ensure_ascii=False)
+_Dumper.add_implicit_resolver("!ambiguous", _AMBIGUOUS, None)

@@ -83,7 +83,7 @@ async def test_a_service_is_exported_as_a_valid_compose_file() -> None:
     assert web["networks"] == {"shop_front": {"aliases": ["web"]}}
     assert web["ports"] == [{"target": 80, "published": 8080}]
     assert web["secrets"] == [{"source": "key", "target": "/run/key"}]
-    assert web["healthcheck"] == {"test": ["CMD", "true"], "interval": "1500ms"}
+    assert web["healthcheck"] == {"test": ["CMD", "true"], "interval": "1s500ms"}
     assert web["deploy"] == {
         "replicas": 2,
         "labels": {"note": "<script>alert('yes')</script>", "on": "no"},

@@ -10,7 +10,7 @@ import statistics
 from collections import deque
 from collections.abc import Callable
 
-from swarm_client.rules.words import format_count
+from swarm_client.rules.words import format_age
 
 LIMIT = 10.0  # seconds; synchronized clocks differ by milliseconds
 RECOVERED = 0.5  # of the limit
@@ -66,7 +66,5 @@ class Clocks:
 
 
 def _sentence(ahead: float, other: str) -> str:
-    units = (("day", 86400), ("hour", 3600), ("minute", 60))
-    unit, length = next((it for it in units if abs(ahead) >= 0.95 * it[1]), ("second", 1))
     direction = "ahead of" if ahead > 0 else "behind"
-    return f"it is about {format_count(round(abs(ahead) / length), unit)} {direction} {other}"
+    return f"it is about {format_age(round(abs(ahead)))} {direction} {other}"

@@ -9,15 +9,18 @@ skips is due as if the clocks had not changed yet, and a time that it repeats is
 
 Compose's jobs follow Vixie cron there, as in Docker Engine (moby's daemon/internal/jobs/cron.go). A minute or an hour
 that begins with `*` just follows the clock. Any other schedule makes up for a skipped time right after the change.
+
+cronsim reads the fields. Its iterator is not used, because it has only Vixie's rule for daylight saving.
 """
 
 from __future__ import annotations
 
-import calendar
 import datetime
 import re
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
+
+from cronsim import CronSim, CronSimError
 
 from swarm_agent.model.times import SECOND
 
@@ -32,50 +35,9 @@ _MACROS = {
     "@yearly": "0 0 1 1 *",
     "@annually": "0 0 1 1 *",
 }
-_MONTHS = {name.lower(): number for number, name in enumerate(calendar.month_abbr) if name}
-_DAYS = {name: number for number, name in enumerate(("sun", "mon", "tue", "wed", "thu", "fri", "sat"))}
+_FIELDS = "minute 0-59, hour 0-23, day of month 1-31, month 1-12, day of week 0-7"
 _MINUTE, _HOUR, _DAY = 60 * SECOND, 3600 * SECOND, 86400 * SECOND
 _SEARCH = 9 * 366 * _DAY  # two 29 Februaries are at most eight years apart (2096, 2104)
-
-
-@dataclass(frozen=True, slots=True)
-class _Field:
-    """One of the five fields: its range, and the names that stand for numbers."""
-
-    name: str
-    low: int
-    high: int
-    names: dict[str, int]
-
-    def parse(self, text: str) -> frozenset[int]:
-        return frozenset(number for part in text.split(",") for number in self._range(part))
-
-    def _range(self, part: str) -> range:
-        base, slash, step = part.partition("/")
-        if slash and (not step.isdecimal() or int(step) == 0):
-            raise ValueError(f"{part!r} in the {self.name}: the step must be a number above 0")
-        left, dash, right = base.partition("-")
-        first = self.low if base == "*" else self._number(left, part)
-        last = self._number(right, part) if dash else self.high if slash or base == "*" else first
-        if first > last:
-            raise ValueError(f"{part!r} in the {self.name}: the range ends before it begins")
-        return range(first, last + 1, int(step or 1))
-
-    def _number(self, word: str, part: str) -> int:
-        if word.lower() in self.names:
-            return self.names[word.lower()]
-        if not (word.isascii() and word.isdecimal()) or not self.low <= int(word) <= self.high:
-            raise ValueError(f"{part!r} in the {self.name} is not within {self.low}-{self.high}")
-        return int(word)
-
-
-_FIELDS = (
-    _Field("minute", 0, 59, {}),
-    _Field("hour", 0, 23, {}),
-    _Field("day of month", 1, 31, {}),
-    _Field("month", 1, 12, _MONTHS),
-    _Field("day of week", 0, 7, _DAYS),
-)
 
 
 def _load_zone(name: str) -> datetime.tzinfo:
@@ -90,10 +52,8 @@ class Schedule:
 
     minutes: frozenset[int]
     hours: frozenset[int]
-    days: frozenset[int]
     months: frozenset[int]
-    weekdays: frozenset[int]
-    either_day: bool
+    matches_day: Callable[[datetime.date], bool]
     zone: datetime.tzinfo = datetime.UTC
     has_wildcard: bool = False
     follows_vixie: bool = False
@@ -104,15 +64,20 @@ class Schedule:
         prefix = _ZONE.match(text)
         zone, fields = (_load_zone(prefix[1]), text[prefix.end() :]) if prefix else (datetime.UTC, text)
         words = _MACROS.get(fields.strip().lower(), fields).split()
-        if len(words) != len(_FIELDS):
+        if len(words) != 5:
             raise ValueError(
-                f"{text!r} is not a schedule: {len(words)} fields instead of five "
-                "(minute, hour, day of month, month, day of week); a time zone comes first, as CRON_TZ=Europe/Berlin"
+                f"{text!r} is not a schedule: {len(words)} fields instead of five ({_FIELDS}); "
+                "a time zone comes first, as CRON_TZ=Europe/Berlin"
             )
-        minutes, hours, days, months, weekdays = map(_Field.parse, _FIELDS, words)
-        either = not words[2].startswith("*") and not words[4].startswith("*")
+        if re.search("[Ll#]", words[2] + words[4]):  # cronsim's additions to crontab(5), which Docker lacks
+            raise ValueError(f"{text!r} is not a schedule: the days cannot have L or #")
+        try:
+            read = CronSim(" ".join(words), _EPOCH)
+        except CronSimError as error:
+            raise ValueError(f"{text!r} is not a schedule: {str(error).lower()} (the fields are {_FIELDS})") from None
         wildcard = words[0].startswith("*") or words[1].startswith("*")
-        found = cls(minutes, hours, days, months, frozenset(day % 7 for day in weekdays), either, zone, wildcard)
+        minutes, hours, months = map(frozenset, (read.minutes, read.hours, read.months))
+        found = cls(minutes, hours, months, read.match_day, zone, wildcard)
         # A search of nine years from 1970 covers every day of the year and every weekday.
         if found.next_after(0) is None:
             raise ValueError(f"{text!r} never matches: no such day in any of these months")
@@ -168,8 +133,7 @@ class Schedule:
 
     def _is_due_on(self, day: int) -> bool:
         date = datetime.datetime.fromtimestamp(day // SECOND, datetime.UTC)
-        in_month, in_week = date.day in self.days, date.isoweekday() % 7 in self.weekdays
-        return date.month in self.months and ((in_month or in_week) if self.either_day else (in_month and in_week))
+        return date.month in self.months and self.matches_day(date)
 
 
-NEVER = Schedule(frozenset(), frozenset(), frozenset(), frozenset(), frozenset(), either_day=False)
+NEVER = Schedule(frozenset(), frozenset(), frozenset(), lambda date: False)

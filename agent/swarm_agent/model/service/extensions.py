@@ -13,6 +13,7 @@ the end of this file. They fall back to defaults for malformed values, so that n
 
 from __future__ import annotations
 
+import contextlib
 import dataclasses
 import ipaddress
 import re
@@ -24,7 +25,7 @@ from swarm_agent.model import limits
 from swarm_agent.model.base import Object, always
 from swarm_agent.model.specs import EndpointSpec, PortConfig
 from swarm_agent.model.times import SECOND
-from swarm_client.rules import file_owners, ipv6_ports, job_labels, programs
+from swarm_client.rules import file_owners, ipv6_ports, job_labels, programs, values
 
 from . import depends_on
 from .cron import NEVER, Schedule
@@ -68,9 +69,6 @@ BoundPort = tuple[int, int, str]
 _BOUND_PORT = re.compile(r"([^:]+):([0-9]{0,5}):([0-9]{1,5})(?:/(tcp|udp|sctp))?")
 _IPV6_PORT = re.compile(r"([0-9]{0,5}):([0-9]{1,5})(?:/(tcp|udp))?")
 _LINK = re.compile(r"([a-z0-9_.-]{1,253})=([a-z0-9_.-]{1,253})")
-_SIZE = re.compile(r"(\d+(?:\.\d+)?)\s*([kmgt]?)(?:i?b)?", re.IGNORECASE)
-_DURATION = re.compile(r"(\d+(?:\.\d+)?)(ns|us|ms|s|m|h|d)")
-_UNITS = {"ns": 1, "us": 1000, "ms": 10**6, "s": SECOND, "m": 60 * SECOND, "h": 3600 * SECOND, "d": 86400 * SECOND}
 _PERMISSIONS = re.compile(r"[rwm]{1,3}")
 _NODE_TEST = re.compile(
     r"(node\.(?:id|hostname|role|ip|platform\.os|platform\.arch)|(?:node|engine)\.labels\.[A-Za-z0-9_./-]+)"
@@ -127,10 +125,7 @@ def read_count(text: str) -> int:
 
 def read_size(text: str) -> int:
     """Parse a size such as "64m", "1g" or "65536" into bytes."""
-    found = _SIZE.fullmatch(text.strip())
-    if found is None:
-        raise ValueError(f"{text!r} is not a size; write bytes or e.g. 64m, 1g")
-    size = _bounded(float(found[1]) * 1024 ** ("", "k", "m", "g", "t").index(found[2].lower()))
+    size = _read_bounded(values.size, text)
     if size <= 0:
         raise ValueError(f"{text!r} is not a size above 0")
     return size
@@ -141,10 +136,9 @@ def read_duration(text: str) -> int:
     word = text.strip().lower()
     if word in ("0", "off"):
         return 0
-    parts = list(_DURATION.finditer(word))
-    if not parts or "".join(part[0] for part in parts) != word:
+    if " " in word or not word[-1:].isalpha():  # unlike a module's option, a label needs its unit
         raise ValueError(f"{text!r} is not a duration; write e.g. 90s, 10m, 1h30m, or off")
-    return _bounded(sum(_bounded(float(part[1]) * _UNITS[part[2]]) for part in parts))
+    return _read_bounded(values.duration, word)
 
 
 @lru_cache(maxsize=1024)
@@ -152,10 +146,11 @@ def _read_schedule(text: str) -> Schedule:
     return NEVER if text == job_labels.ON_DEMAND else Schedule.parse(text)
 
 
-def _bounded(number: float) -> int:
-    if number > limits.NUMBER.most:
-        raise ValueError(f"the value is too large; the limit is {limits.NUMBER.most:,} bytes, nanoseconds or items")
-    return int(number)
+def _read_bounded(parse: Callable[[str], int], text: str) -> int:
+    with contextlib.suppress(OverflowError):
+        if (number := parse(text)) <= limits.NUMBER.most:
+            return number
+    raise ValueError(f"the value is too large; the limit is {limits.NUMBER.most:,} bytes, nanoseconds or items")
 
 
 def read_devices(text: str) -> list[Device]:
@@ -181,7 +176,7 @@ def read_gpus(text: str) -> list[Gpus]:
     if word == "all":
         return [Gpus(count=-1)]
     if word.isdecimal() and int(word) > 0:
-        return [Gpus(count=_bounded(int(word)))]
+        return [Gpus(count=_read_bounded(int, word))]
     ids = [part.strip() for part in word.removeprefix("device=").split(",") if part.strip()]
     if word.startswith("device=") and ids:
         return [Gpus(device_ids=ids)]

@@ -1,6 +1,6 @@
 """Writes docs/reference/labels.md. `--check` only compares.
 
-Each label's place and level come from the label table, and its meaning from a guide's table or from `OTHERS`. A
+Each label's place comes from the label table, and its meaning from a guide's table or from `OTHERS`. A
 guide's table begins with "Label of a service" or "Label of the cluster", and optionally the prefix that its rows omit.
 """
 
@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from swarm_agent.model.limits import ALL
-from swarm_client.rules import label_table
+from swarm_client.rules import label_table, levels
 from swarm_client.rules.label_rules import Label
 
 DOCS = Path(__file__).resolve().parent
@@ -26,8 +26,6 @@ HEAD = """# Labels
 
 Swarm's API has no fields for this project's features, so they use labels.
 [Docker's own labels](../design/swarm-semantics.md#labels) keep their meaning.
-
-"Level" is the [feature level](../reference/upgrades.md#the-feature-level) that the cluster needs for a label.
 
 ## Wrong labels
 
@@ -177,10 +175,6 @@ def labels_in(owner: str) -> dict[str, Label]:
     return found
 
 
-def level_text(label: Label) -> str:
-    return "; ".join([str(label.level), *(f"{level} for `{value}`" for value, level in label.levels_by_value)])
-
-
 def described(owner: str) -> list[Row]:
     """The rows of a section. Raises ValueError unless they have exactly the table's labels."""
     rows = [row for guide in DOCS.glob("*/*.md") for row in rows_of(guide, owner)]
@@ -194,13 +188,14 @@ def described(owner: str) -> list[Row]:
 
 def section(owner: str) -> str:
     rows, known = described(owner), labels_in(owner)
-    lines = [["Label", "Guide", "Level", "Meaning", "Default"], ["---"] * 5]
+    lines = [["Label", "Guide", "Meaning", "Default"], ["---"] * 4]
     for row in rows:
         names = row.labels.split()
-        levels = ", ".join(dict.fromkeys(level_text(known[name]) for name in names))
+        level = max(known[name].level for name in names)
+        note = f" (from [feature level](upgrades.md#the-feature-level) {level})" if level > levels.OLDEST else ""
         labels = ", ".join(f"`{name}`" for name in names)
-        lines.append([labels, f"[{Path(row.guide).name}](../{row.guide}.md)", levels, row.meaning, row.default])
-    width = 5 if any(row.default for row in rows) else 4
+        lines.append([labels, f"[{Path(row.guide).name}](../{row.guide}.md)", row.meaning + note, row.default])
+    width = 4 if any(row.default for row in rows) else 3
     return f"{SECTIONS[owner]}\n\n" + "".join(f"| {' | '.join(line[:width])} |\n" for line in lines)
 
 

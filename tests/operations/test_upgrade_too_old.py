@@ -17,7 +17,6 @@ from tests.support import deploying
 from tests.support.checkouts import Checkout
 from tests.support.labkit import Host, Lab
 from tests.support.released_notes import read_level
-from tests.support.upgrading import containers
 from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.lab(installed=False), pytest.mark.story, pytest.mark.timeout(1200)]
@@ -25,7 +24,9 @@ pytestmark = [pytest.mark.lab(installed=False), pytest.mark.story, pytest.mark.t
 RELEASE = "8e5018ff"
 ADVICE = "release 0.10.0 (commit 69552c70)"
 STOCK = """systemctl show --property MainPID swarm-agent docker
+    docker --host unix:///run/docker.sock ps --quiet
     find /opt/swarm-agent /etc/swarm-agent /etc/docker /etc/systemd/system -maxdepth 2 -printf '%p %T@\\n' | sort"""
+"""What an installation would change. The commands may fail on a host without an engine."""
 
 
 @dataclass
@@ -52,12 +53,13 @@ class Site:
         files = {"swarm_backup_file": self.folder / "saved.snapshot", "swarm_backup_key_file": self.folder / "key"}
         return "-e", json.dumps(files, default=str)
 
-    def take_stock(self) -> object:
-        return containers(self.lab), [host.exec(STOCK).out for host in self.lab]
+    def take_stock(self) -> list[str]:
+        return [host.exec(STOCK, check=False).out for host in self.lab]
 
     def check_refusal(self, command: str) -> None:
         """Run a verb of `swarm`, or a playbook for all three hosts."""
         before = self.take_stock()
+        assert "/opt/swarm-agent/current" in before[0]
         if command.startswith("swarm "):
             told = self.admin.type(f"{command} --cluster site", code=1)
         else:

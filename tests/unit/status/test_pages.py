@@ -89,7 +89,7 @@ async def test_a_service_is_exported_as_a_valid_compose_file() -> None:
         "labels": {"note": "<script>alert('yes')</script>", "on": "no"},
         "placement": {"constraints": ["node.role==worker"]},
         "resources": {"limits": {"cpus": "0.5", "memory": 2**26}},
-        "update_config": {"parallelism": 2, "delay": "90s", "order": "start-first"},
+        "update_config": {"parallelism": 2, "delay": "1m30s", "order": "start-first"},
     }
     assert document["networks"] == {"shop_front": {"external": True}}
     hidden = compose(store.view(), Service(id="s", spec=SPEC), redact=True)

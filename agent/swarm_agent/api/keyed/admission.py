@@ -10,6 +10,7 @@ from swarm_agent.model.stack.previews import Preview, PreviewSetup
 from swarm_agent.model.times import parse_rfc3339
 from swarm_agent.store.view import Reader
 from swarm_client.rules.preview_names import name_set
+from swarm_client.rules.words import format_stamp
 
 
 class KeyRefused(Unauthorized):
@@ -42,9 +43,8 @@ def admit(view: Reader, key_id: str, now: str) -> AccessKey:
     if key is None:
         raise KeyRefused("this access key was removed; an administrator can add it with `swarm access add`")
     if key.expires_at and parse_rfc3339(key.expires_at) <= parse_rfc3339(now):
-        expiry = key.expires_at[:19].replace("T", " ")
         remedy = f"an administrator can renew it with `swarm access grant {key.name} --expires 90d`"
-        raise KeyRefused(f"the access key {key.name} expired at {expiry} UTC", remedy=remedy)
+        raise KeyRefused(f"the access key {key.name} expired at {format_stamp(key.expires_at)}", remedy=remedy)
     return replace(key, grant=_widen_grant(view, key.grant))
 
 

@@ -19,7 +19,7 @@ from swarm_agent.model.volume.volume_messages import DataOrigin, Found, Marker, 
 from swarm_agent.model.volume.volumes import Fallback, HostVolumes, Volume, VolumeState
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
-from swarm_client.rules.words import format_size
+from swarm_client.rules.words import format_size, format_stamp
 
 LEAVING = (VolumeState.REMOVING, VolumeState.RELEASING)
 
@@ -88,7 +88,7 @@ def data_is_lost(view: Reader, volume: Volume) -> bool:
 
 def measured(found: Found | None) -> str:
     """A copy's size and last change, for messages."""
-    changed = f", changed {found.changed_at[:19].replace('T', ' ')} UTC" if found and found.changed_at else ""
+    changed = f", changed {format_stamp(found.changed_at)}" if found and found.changed_at else ""
     return format_size(found.size if found else -1) + changed
 
 

@@ -9,7 +9,7 @@ UNITS = {"ns": 1, "us": 10**3, "ms": 10**6, "s": SECOND, "m": 60 * SECOND, "h": 
 SIZES = {"": 1, "B": 1, "K": 2**10, "M": 2**20, "G": 2**30, "T": 2**40}
 
 
-def duration(text):
+def duration(text: object) -> int:
     """Nanoseconds of "1m30s", "500ms", "0" or "10" (seconds). Raises ValueError."""
     text = str(text).strip().replace(" ", "")
     if re.fullmatch(r"\d+(\.\d+)?", text):
@@ -20,7 +20,7 @@ def duration(text):
     return sum(round(float(number) * UNITS[unit]) for number, unit in parts)
 
 
-def format_duration(nanoseconds):
+def format_duration(nanoseconds: float | None) -> str:
     """Format a duration: 90 seconds become "1m30s"."""
     rest, words = int(nanoseconds or 0), []
     for unit in ("h", "m", "s", "ms", "us", "ns"):
@@ -30,7 +30,7 @@ def format_duration(nanoseconds):
     return "".join(words) or "0s"
 
 
-def size(text):
+def size(text: object) -> int:
     """Bytes of "512M", "1.5GiB" or "1048576"; units are powers of 1024 as in Docker. Raises ValueError."""
     match = re.fullmatch(r"(\d+(?:\.\d+)?)\s*([KMGT]?)(?:i?[Bb])?", str(text).strip(), re.IGNORECASE)
     if not match:

@@ -86,6 +86,7 @@ ROWS = (
     ("A/manager/routes/* A/pki/sites.py A/pki/dns_providers.py", "acme acme_* router"),
     ("A/model/* A/store/* A/manager/level_raiser.py tests/releases/*", "upgrade_from_release"),
     ("A/node/* A/raft/* A/store/*", "managers failures linearizability"),
+    ("A/manager/control/levels.py A/node/state_backup.py A/model/levels.py", "released_backups"),
     ("A/router/* A/model/routing/*", "router router_* real_servers"),
     ("A/*/site_checks.py A/router/probes.py", "bad_releases"),
     (

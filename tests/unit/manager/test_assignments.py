@@ -208,11 +208,8 @@ async def test_networks_are_sent_in_a_stable_order() -> None:
     store = memory_store()
     ingress = Network(id="z", spec=NetworkSpec(name="ingress", ingress=True))
     others = [Network(id=each, spec=NetworkSpec(name=each)) for each in "ba"]
-    await store.update(
-        lambda tx: [
-            tx.create(each) for each in (CLUSTER, ingress, *others, Node(id="me", attachments={"b": "1", "a": "2"}))
-        ]
-    )
+    node = Node(id="me", attachments={"b": "1", "a": "2"})
+    await store.update(lambda tx: [tx.create(each) for each in (CLUSTER, ingress, *others, node)])
     welcome = Outbox("me", 7946).next(store.view())[0]
     assert isinstance(welcome, Welcome)
     assert [network.id for network in welcome.networks] == ["a", "b", "z"]

@@ -346,16 +346,16 @@ def test_a_cluster_is_saved_lost_and_restored_elsewhere(managers, lab):
     eventually(lambda: len(running(first, "web")) == 2)
     ca, token = first.docker("swarm ca").out, first.docker("swarm join-token -q worker").out
     second.exec("head -c 32 /dev/urandom | base64 > /root/key")
-    saved = second.exec(f"{CTL} snapshot save --key-file /root/key /root/cluster.snapshot").out
+    saved = second.exec(f"{CTL} state save --key-file /root/key /root/cluster.snapshot").out
     assert "1 service" in saved and second.exec("stat -c %a /root/cluster.snapshot").out == "600"
-    refused = second.exec(f"SWARMCTL_PASSPHRASE=another-one {CTL} snapshot check /root/cluster.snapshot", check=False)
+    refused = second.exec(f"SWARMCTL_PASSPHRASE=another-one {CTL} state check /root/cluster.snapshot", check=False)
     assert refused.code == 1 and "wrong passphrase or key" in refused.err
     assert second.exec("grep -c very-hidden-word /root/cluster.snapshot || true").out == "0"
     for name in ("key", "cluster.snapshot"):
         third.exec(f"base64 -d > /root/{name} <<'END'\n{second.exec(f'base64 /root/{name}').out}\nEND")
     first.docker("service rm web")  # the restore undoes changes made after the snapshot
     outside(lab)
-    third.exec(f"{CTL} snapshot restore --key-file /root/key /root/cluster.snapshot")
+    third.exec(f"{CTL} state restore --key-file /root/key /root/cluster.snapshot")
     assert third.docker("swarm ca").out == ca
     assert third.docker("node inspect --format {{.Spec.Labels.disk}} self").out == "ssd"
     assert third.docker("swarm join-token -q worker").out == token
@@ -364,7 +364,7 @@ def test_a_cluster_is_saved_lost_and_restored_elsewhere(managers, lab):
     eventually(lambda: third.engine("ps -q --filter label=com.docker.swarm.service.name=web").lines)
     task = third.engine("ps -q --filter label=com.docker.swarm.service.name=web").lines[0]
     assert third.engine("exec", task, "cat", "/run/secrets/word").out == "very-hidden-word"
-    again = third.exec(f"{CTL} snapshot restore --key-file /root/key /root/cluster.snapshot", check=False)
+    again = third.exec(f"{CTL} state restore --key-file /root/key /root/cluster.snapshot", check=False)
     assert again.code == 1 and "already part of a swarm" in again.err
 
 

@@ -225,9 +225,7 @@ def test_the_commands_for_the_cluster_work_from_afar(laptop: Laptop) -> None:
         assert expected in laptop.run(f"swarm {command}").out
     laptop.run("swarm rebalance")
     assert "shop_web" in laptop.run("swarm update pause shop_web", code=1).err  # no update is running
-    laptop.run(
-        "swarm snapshot save --key-file ~/password ~/state && swarm snapshot check --key-file ~/password ~/state"
-    )
+    laptop.run("swarm state save --key-file ~/password ~/state && swarm state check --key-file ~/password ~/state")
     page = laptop.terminal("swarm ui --port 0")
     page.expect(r"http://127\S+token=[\w-]+(?=[^\w-])")
     shown = laptop.run(f"curl --silent --fail --location --noproxy '*' --cookie '' {page.after}").out

@@ -16,9 +16,9 @@ from zlib import crc32
 from rich.cells import cell_len
 from rich.text import Text
 
-from swarm_agent.model.times import SECOND
+from swarm_agent.model.times import SECOND, parse_rfc3339
 from swarm_agent.status.activity import Activity, judge_activity
-from swarm_client.rules.words import format_age, format_count, format_memory, format_percent, parse_stamp
+from swarm_client.rules.words import format_age, format_count, format_memory, format_percent
 
 State = dict[str, Any]
 """The response of GET /swarm-agent/v1/ui/state."""
@@ -287,5 +287,5 @@ def table(rows: list[list[Text]], width: int) -> list[Text]:
 
 def age(time: str, now: int) -> str:
     """Format a timestamp as an age, such as "5 min ago"."""
-    seconds = now / SECOND - parse_stamp(time)
+    seconds = (now - parse_rfc3339(time)) / SECOND
     return f"{format_age(seconds, short=True)} ago" if seconds >= 60 else "just now"

@@ -22,7 +22,7 @@ def test_the_help_lists_verbs_by_purpose_and_the_unlisted_ones_work():
     text = top.format_help()
     assert text.index("Deploy a project:") < text.index("\n  rollback ") < text.index("Work with its services:")
     assert not any(f"\n  {verb} " in text for verb in UNLISTED)
-    assert top.parse_args(["snapshot", "check", "file"]).run and top.parse_args(["mesh"]).run
+    assert top.parse_args(["mesh"]).run
 
 
 @pytest.mark.parametrize(

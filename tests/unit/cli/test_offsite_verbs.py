@@ -46,21 +46,18 @@ def test_an_empty_file_name_is_refused(swarm, capsys):
     assert "argument --password-file:" in capsys.readouterr().err
 
 
-@pytest.mark.parametrize(
-    ("answer", "verdict"),
-    [({}, "were not tested"), ({"Rights": {"Protection": "protected", "Summary": "locked"}}, "is protected")],
-)
-def test_set_sends_the_files_and_says_what_the_keys_can_do(tmp_path, capsys, answer, verdict):
+def test_set_sends_the_files_and_says_what_the_keys_can_do(tmp_path, capsys):
     copies = [{"Volume": "_state", "State": "ok", "Busy": False}]
     status = {"Repository": "s3:https://s3.example.com/b", "Paused": False, "PasswordSecret": "p", "Copies": copies}
-    client = Mock(find=lambda _path: status, post=Mock(return_value={"Changed": True, **answer}))
+    change = {"Changed": True, "Rights": {"Protection": "protected", "Summary": "locked"}}
+    client = Mock(get=lambda _path: status, post=Mock(return_value=change))
     keys, password = tmp_path / "keys", tmp_path / "password"
     keys.write_text("KEY=1\n")
     password.write_text("word\n")
     offsite.set_repository(client, console_for(sys.stdout), status["Repository"], str(keys), password, yes=False)
     assert client.post.call_args.args[1].items() >= {"Keys": "KEY=1\n", "Password": "word\n"}.items()
     said = capsys.readouterr().out
-    assert verdict in said and "cluster state" in said and "up to date" in said
+    assert "is protected" in said and "cluster state" in said and "up to date" in said
 
 
 @pytest.mark.parametrize(

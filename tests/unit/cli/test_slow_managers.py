@@ -8,6 +8,7 @@ import time
 
 import pytest
 
+from swarm_client.api import levels
 from swarm_client.transport import manager
 from swarm_client.transport.endpoint import Endpoint
 from swarm_client.transport.target import Target
@@ -17,7 +18,7 @@ class Agent(http.server.BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
 
     def do_GET(self):
-        time.sleep(0.3 if self.path.endswith(manager.PULSE) else 0)
+        time.sleep(0.3 if self.path.endswith(levels.PATH) else 0)
         with contextlib.suppress(OSError):
             self.wfile.write(b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}")
 
@@ -43,7 +44,7 @@ def test_a_long_call_gets_its_timeout_on_a_kept_connection(reached):
     connection = reached.client.with_timeout(0.01).open()
     connection.connect()
     reached.client._idle.put(connection)
-    assert reached.client.with_timeout(60).get(manager.PULSE) == {}
+    assert reached.client.with_timeout(60).get(levels.PATH) == {}
 
 
 def test_a_short_outage_of_the_own_network_is_waited_out(reached, tmp_path, monkeypatch):

@@ -88,7 +88,7 @@ def test_a_failed_save_keeps_the_existing_file(serve, content, tmp_path, kind):
         "garbage": lambda: serve(b"x" * 100),
     }[kind]()
     with pytest.raises(SystemExit, match="swarmctl: "):
-        main(["--socket", socket, "snapshot", "save", str(target)])
+        main(["--socket", socket, "state", "save", str(target)])
     assert target.read_bytes() == b"the one from yesterday"
     assert sorted(path.name for path in tmp_path.iterdir()) == ["agent.sock", "saved"]
 
@@ -102,7 +102,7 @@ def test_check_needs_no_agent(content, tmp_path, capsys):
 def test_a_trailing_newline_in_the_key_file_is_ignored(content, tmp_path):
     (tmp_path / "saved").write_bytes(content)
     (tmp_path / "key").write_text(PASSPHRASE + "\n")
-    main(["snapshot", "check", "--key-file", str(tmp_path / "key"), str(tmp_path / "saved")])
+    main(["state", "check", "--key-file", str(tmp_path / "key"), str(tmp_path / "saved")])
     (tmp_path / "key").write_text("another one\n")
     with pytest.raises(SystemExit, match="wrong passphrase"):
-        main(["snapshot", "check", "--key-file", str(tmp_path / "key"), str(tmp_path / "saved")])
+        main(["state", "check", "--key-file", str(tmp_path / "key"), str(tmp_path / "saved")])

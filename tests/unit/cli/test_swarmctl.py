@@ -29,6 +29,7 @@ SERVICE = {
 ANSWERS = {
     "/info": {"Swarm": {"LocalNodeState": "active", "NodeID": "n1", "NodeAddr": "10.0.0.1", "ControlAvailable": True}},
     "/nodes": [NODE],
+    "/swarm-agent/v1/level": {"Agent": 9, "Cluster": 8},
     "/swarm-agent/v1/ui/summary": {
         "problems": [
             {"kind": "backup", "name": "rows", "text": "its backup failed", "reason": "[x]", "severity": "warning"}
@@ -255,7 +256,7 @@ def test_status_begins_with_the_problems_and_can_fail_for_them(agent, capsys, mo
         main(["--socket", str(agent), "status", "--json", "--check"])
     assert [it["kind"] for it in json.loads(capsys.readouterr().out)["Problems"]] == ["backup", "overlap"]
     monkeypatch.setitem(ANSWERS, "/swarm-agent/v1/overlaps", [])
-    monkeypatch.setitem(ANSWERS, "/swarm-agent/v1/ui/summary", {"problems": [], "level": 5})
+    monkeypatch.setitem(ANSWERS, "/swarm-agent/v1/ui/summary", {"problems": []})
     main(["--socket", str(agent), "status", "--check"])
     assert capsys.readouterr().out.startswith("no problems\n\nthis host: active")
 

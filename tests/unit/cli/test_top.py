@@ -39,7 +39,8 @@ def state(hosts: int, services: int) -> dict[str, Any]:
     rows = {
         f"s{s}": {"id": f"s{s}", "name": f"web{s}", "image": "nginx:1.27@sha256:12", "wanted": 3,
                   "running": 2 if s == 7 else 3, "ports": [{"published": 8080, "target": 80, "protocol": "tcp"}],
-                  "updated": "2025-12-31T21:00:00.5Z", "update": None, "mode": "replicated"}
+                  "updated": "2025-12-31T21:00:00.5Z", "update": None, "mode": "replicated",
+                  "completed": 0, "schedule": ""}
         for s in range(services)
     }  # fmt: skip
     tasks = {

@@ -93,11 +93,6 @@ def test_a_task_that_needs_another_command_is_a_warning():
     assert run("adopt db host1", READY, READY, waits("blocked", "choose wal")).endswith("Warning: choose wal")
 
 
-def test_an_earlier_release_is_asked_only_for_the_containers():
-    unstarted = {"Unstarted": {"Reason": "no image yet", "Rejected": False}}
-    assert run("adopt db host1", READY, READY, unstarted, {}) == "volume db is on host1"
-
-
 def test_a_backup_waits_for_a_starting_task_but_not_for_ever(monkeypatch):
     starting = ApiError("", 409, "pg is slow", "starting")
     assert run("backup db", starting, starting, {"Volumes": [], "Job": "j"}) == "waiting: pg is slow"
@@ -132,19 +127,12 @@ def test_adopt_outlasts_a_passing_problem_but_not_a_lasting_one(monkeypatch):
 
 
 def test_an_import_that_breaks_the_service_names_the_way_back(monkeypatch, tmp_path):
-    monkeypatch.setattr(transfer, "require_release", lambda *_needs: None)
     monkeypatch.setattr(Client, "upload", lambda *_, **__: {"Copy": "new"})
     before = replace(READY, node_id="n", copies=[CopyInfo("n", "host1", "older")])
     after = replace(before, copies=[*before.copies, CopyInfo("n", "host1", "former")])
     host = {"ID": "n", "Description": {"Hostname": "host1"}}
     with pytest.raises(ClientError, match=r"exit 1.*swarm volume adopt db host1 --copy former --force"):
         run(f"import db {tmp_path} --yes", [before], host, after, after, waits("failed", "exit 1"), after)
-
-
-@pytest.mark.parametrize("line", ["import db .", "export db db.tar", "dump db"])
-def test_an_older_cluster_is_refused_with_the_release_that_it_needs(line):
-    with pytest.raises(ClientError, match=r"release 0\.6 .*`swarm upgrade`"):
-        run(line, {"Cluster": 3})
 
 
 def test_a_first_volume_is_imported_on_the_manager_that_answers():

@@ -16,15 +16,13 @@ from swarm_agent.manager.volumes import records
 from swarm_agent.model import times
 from swarm_agent.model.backup.backup_messages import BackupReport, JobProgress, PartResult
 from swarm_agent.model.backup.backups import Snapshot
-from swarm_agent.model.levels import LevelReport
 from swarm_agent.model.objects import Node, NodeStatus, Secret, Service
 from swarm_agent.model.stack.deployments import KEPT
 from swarm_agent.model.volume.volumes import Volume, VolumeState
-from swarm_agent.node.introspection import Introspection
 from swarm_client.compose.nodes import Findings
 from swarm_client.compose.project import Request, load_project
 from swarm_client.compose.translation import translate_project
-from swarm_client.deploy import reading, reviewing
+from swarm_client.deploy import reading
 from swarm_client.deploy.data import backing_up, backup_plans
 from swarm_client.deploy.progress import FAILED, READY, Status, Watch
 from swarm_client.resources.origins import Entry
@@ -152,24 +150,15 @@ async def test_the_password_of_backups_outlasts_their_labels(shop, host, verbs):
     assert "shop_key_v1" in [it.spec.name for it in shop.door.store.view().all(Secret)]
 
 
-def test_volumes_that_were_saved_together_are_restored_while_their_service_is_stopped():
+def test_volumes_that_were_saved_together_are_restored_together():
     def backup(name, id_):
         snapshot = {"ID": id_ * 8, "Time": "2030-01-01T03:00:00Z", "Dump": False, "Job": "j"}
         return {"Volume": name, "Before": "migrate", "Snapshot": snapshot}
 
     history = [Entry(number=2, backups=(backup("data", "a"), backup("wal", "b")))]
     volumes = [{"Name": name, "Services": ["db"]} for name in ("data", "wal")]
-    services = {"db": {"Spec": {"Mode": {"Replicated": {"Replicas": 2}}}}}
-    assert [line.strip() for line in backup_plans.advise_data_restore(history, 1, volumes, services, 5)[-4:]] == [
-        "swarm docker service scale db=0",
-        "swarm volume restore data aaaaaaaa",
-        "swarm volume restore wal bbbbbbbb",
-        "swarm docker service scale db=2",
-    ]
-    assert (
-        "`swarm volume restore data aaaaaaaa --together`"
-        in backup_plans.advise_data_restore(history, 1, volumes, services, 6)[-1]
-    )
+    advice = backup_plans.advise_data_restore(history, 1, volumes)
+    assert "`swarm volume restore data aaaaaaaa --together`" in advice[-1]
 
 
 async def test_a_backup_stays_as_long_as_a_rollback_can_name_it(shop, host, monkeypatch):
@@ -250,21 +239,12 @@ async def test_a_label_that_would_make_no_backup_is_refused(shop, labels, error)
     assert error in await deploy(shop, 1, code=1, **labels) and shop.count(Service) == 0
 
 
-async def test_an_older_cluster_and_other_clients_refuse_the_label(shop, host, monkeypatch):
+async def test_other_clients_cannot_use_the_label(shop, host):
     await deploy(shop, 1)
     spec = (await shop.door.call("GET", "/services/shop_db"))[1]["Spec"]
     del spec["Labels"]["swarm.task.compose"]
     status, answer = await shop.door.call("POST", "/services/create", {**spec, "Name": "other"})
     assert status >= 400 and "needs `swarm deploy`" in answer["message"]
-    await shop("down")
-    monkeypatch.setattr(Introspection, "level", lambda _self: LevelReport(4, 4))
-    monkeypatch.setattr("swarm_agent.manager.control.levels.current", lambda _view: 4)
-    refusal = await deploy(shop, 2, code=1)
-    assert "swarm.backup.before" in refusal and "level 5" in refusal
-    words_of_0_6 = "label swarm.backup.before is not known; use one of swarm.backup.command"
-    monkeypatch.setattr(reviewing, "ask_cluster", lambda *_: [words_of_0_6])
-    refusal = await deploy(shop, 2, code=1)
-    assert "level 5" in refusal and "upgrade" in refusal
 
 
 async def test_a_stopped_service_starts_on_a_mix_only_with_consent(shop, host, monkeypatch):

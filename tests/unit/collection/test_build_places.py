@@ -132,7 +132,7 @@ def build(host, answer, shortages=None):
             raise BuildFailed("failed", "output")
         return arguments[1:-1]
 
-    client = SimpleNamespace(post=post, get=lambda _path: {**LIMIT, "Shortages": shortages, "Cluster": 4})
+    client = SimpleNamespace(post=post, get=lambda _path: {**LIMIT, "Shortages": shortages})
     return limit_builder(builder, client, host, warnings)("d", ["build", "-"]), "".join(warnings)
 
 
@@ -140,7 +140,7 @@ def build(host, answer, shortages=None):
     ("host", "answer", "options", "warning"),
     [
         (INTEL, LIMIT, ["--cgroup-parent=/p"], ""),
-        (INTEL, None, [], "builds on intel have no limit: its agent or the manager's is older than 0.7"),
+        (INTEL, None, [], "builds on intel have no limit: page not found"),
         (INTEL, {"Problem": "why"}, [], "builds on intel have no limit: why"),
         (node("old", "", "20.10.24+dfsg1"), LIMIT, ["--cgroup-parent=/p"], "classic builder"),
         (node("free", "", **{"swarm.build.memory": "unlimited"}), LIMIT, [], ""),

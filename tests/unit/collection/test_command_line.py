@@ -89,12 +89,6 @@ def test_an_address_becomes_arguments_of_ssh():
             parse_ssh_login(url)
 
 
-@pytest.mark.parametrize("line", ["-p a history", "-p a rollback", "-p a run web", "volume export a b"])
-async def test_a_cluster_below_the_level_says_what_it_needs(swarm, capsys, line):
-    assert await asyncio.to_thread(main, ["-H", f"unix://{swarm.path}", *line.split()]) == 1
-    assert "upgrade" in capsys.readouterr().err
-
-
 @pytest.mark.parametrize("line", ["status", "limits", "image ls", "volume ls", "route ls", "ui token ls"])
 async def test_lists_have_json(upgraded, capsys, line):
     assert await asyncio.to_thread(main, ["-H", f"unix://{upgraded.path}", *line.split(), "--json"]) == 0

@@ -6,13 +6,10 @@ import random
 
 import pytest
 import yaml
-from msgspec.structs import replace
 
 from swarm_agent.manager.control.services import update_service
 from swarm_agent.manager.ends.records import find_open_run
-from swarm_agent.model.levels import LevelReport
-from swarm_agent.model.objects import FeatureLevel, Service
-from swarm_agent.node.introspection import Introspection
+from swarm_agent.model.objects import Service
 from swarm_cli.main import main
 
 from .test_history import shop
@@ -133,14 +130,6 @@ async def test_the_modules_remove_a_schedule_once_and_run_nothing(shop, module):
     assert not has_begun(shop)
 
 
-@pytest.mark.parametrize("has_jobs", [False, True])
-async def test_an_older_cluster_refuses_what_it_would_run(shop, has_jobs):
-    await shop.deploy(1, declare_job())
-    await shop.door.store.update(lambda tx: [tx.update(replace(it, level=6)) for it in tx.all(FeatureLevel)])
-    write(shop) if has_jobs else shop.write(1, UNSCHEDULED)
-    assert "level 7" in await shop("deploy", code=1) and not has_begun(shop)
-
-
 @pytest.mark.parametrize("form", ["yaml", "json"])
 @pytest.mark.parametrize(("encoding", "text"), [("ascii", "Müller"), ("latin-1", "Müller"), ("utf-8", "ü\x85\x9b")])
 def test_config_escapes_what_its_output_cannot_carry(tmp_path, monkeypatch, form, encoding, text):
@@ -166,14 +155,6 @@ async def test_no_way_back_to_a_version_without_the_schedule_runs_the_job(shop):
         lambda tx: update_service(tx, job.id, job.version.index, job.spec, random.Random(0), rollback="previous")
     )
     assert count_runs() == 0 and read_labels(shop) == {"cron": "@manual"}
-
-
-async def test_an_older_cluster_says_that_a_rollback_keeps_a_new_schedule(shop, monkeypatch):
-    await shop.deploy(1, UNSCHEDULED)
-    await shop.deploy(2, declare_job())
-    await shop.door.store.update(lambda tx: [tx.update(replace(it, level=6)) for it in tx.all(FeatureLevel)])
-    monkeypatch.setattr(Introspection, "level", lambda _self: LevelReport(6, 6))
-    assert "job shop_report keeps its schedule" in await shop("rollback --yes")
 
 
 async def test_a_stored_variable_chooses_no_file_of_a_job(shop):

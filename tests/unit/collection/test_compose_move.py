@@ -4,16 +4,12 @@ from dataclasses import replace
 
 import pytest
 
-from swarm_client.api.client import Client
-from swarm_client.api.errors import ApiError
 from swarm_client.compose.nodes import Findings
 from swarm_client.compose.project import Request, load_project
 from swarm_client.compose.translation import translate_project
 from swarm_client.deploy.data.storage import read_fixed_host
 from swarm_client.deploy.desired import Desired, Options
 from swarm_client.deploy.moving import checks, heritage
-from swarm_client.deploy.moving.files import add_files
-from swarm_client.deploy.moving.host import ComposeHost
 from swarm_client.deploy.moving.mounts import plan_data
 from swarm_client.deploy.moving.planning import assume_host, list_subnets, plan_with_move
 from swarm_client.deploy.moving.project import PROJECT, Container, Project, group_by_start
@@ -66,7 +62,7 @@ class Planned:
     def __init__(self, folder, app, *containers, image=IMAGE, volumes=(), record=NEW, beside=None, files=None, **more):
         desired, project = desire(folder, app, **beside or {}), project_of(*containers, **more)
         images = dict.fromkeys(desired.services, image)
-        state = replace(EMPTY, level=7, images=images, volumes=volumes, volume_files=files or {})
+        state = replace(EMPTY, images=images, volumes=volumes, volume_files=files or {})
         state = assume_host(desired, state, project)
         self.plan = make_plan(desired, state, Options())
         self.data = plan_data(project, desired, self.plan, is_only_host=False)
@@ -148,26 +144,6 @@ def test_a_file_that_the_servers_folder_lacks_does_not_return_in_silence(tmp_pat
     files = {"s.up": VolumeFiles(changed=added, is_due=True)}
     planned = Planned(tmp_path, {"volumes": ["./up:/u"]}, container("/opt/up:/u"), files=files)
     assert planned.words == ["move-file:app:/u"] * stops
-
-
-class OldHost(Client):
-    """Its engine cannot pack the container's files, and its agent lacks the newer calls."""
-
-    def stream(self, method, path, *_, **__):
-        raise ApiError(path, 500, "path escapes") if method == "GET" else ApiError(path, *self.refusal)
-
-    def call(self, method, path, *_, **__):
-        known, end = {"level": {"Agent": 7}, "changes": []}, path.rpartition("/")[2]
-        return known[end] if end in known else self.stream(method, path)
-
-
-@pytest.mark.parametrize("refusal", [(404, "page not found"), (503, "This node is not a swarm manager.")])
-def test_an_older_agent_measures_nothing_and_leaves_the_engines_error(refusal):
-    client = OldHost()
-    client.refusal = refusal
-    assert ComposeHost(client, "s", "host2", "host2").ask_original("measure", "s.up", "/opt/up") == {}
-    found = add_files(client, "s", container("/opt/f:/f:ro"), ["/f"])
-    assert (found.files, found.unread) == ({}, {"/f": "path escapes"})
 
 
 def set_fields(old, **sections):
@@ -424,8 +400,6 @@ def test_each_task_with_data_inherits_its_containers_host_name(tmp_path):
     names = heritage.list_host_names(project_of(*old), plan)
     assert [(it["Slot"], it["Hostname"]) for it in names] == [(1, "of-app2"), (2, "of-app10")]
     assert all("/srv/a" in it["Sources"] and "/srv/b" not in it["Sources"] for it in names)
-    assert "hostname: of-app2" in str(next(heritage.warn_of_new_names(replace(EMPTY, level=7), project_of(*old), plan)))
-    assert not list(heritage.warn_of_new_names(replace(EMPTY, level=8), project_of(*old), plan))
 
 
 @pytest.mark.parametrize(("deploy", "slot"), [({}, 1), ({"replicas": 1}, 1), ({"mode": "global"}, 0)])

@@ -9,7 +9,6 @@ import sys
 import pytest
 from msgspec.structs import replace
 
-from swarm_agent.model.levels import V0_6
 from swarm_agent.model.objects import Endpoint, Secret, Service, Task, TaskStatus
 from swarm_agent.model.stack.deployments import KEPT
 from swarm_agent.model.states import TaskState
@@ -237,20 +236,6 @@ async def test_stop_does_not_succeed_while_a_task_may_still_write(cli):
     await cli.door.store.update(lambda tx: tx.create(task))
     for _ in range(2):
         assert "may still run" in await cli("stop --timeout 1", code=1)
-
-
-@pytest.fixture
-def release_0_6(monkeypatch):
-    monkeypatch.setattr("tests.unit.collection.conftest.CURRENT", V0_6)
-
-
-async def test_a_cluster_at_the_level_of_0_6_takes_these_verbs(release_0_6, cli):
-    await cli.deploy(1, {"db": {"image": "db"}}, scale=2)
-    assert (await cli.door.call("GET", "/swarm-agent/v1/level"))[1]["Cluster"] == V0_6
-    cli.write(2, {"db": {"image": "db"}}, scale=3)
-    for line in ("deploy web", "stop", "start", "secret create mine key", "secret rm mine"):
-        await cli(line)
-    assert replicas(cli, "web", "db") == [3, 1] and await cli.history("Commit") == ["", "(only web)"]
 
 
 async def test_a_key_changes_its_own_stack_and_lists_only_that(cli, ci):  # noqa: F811

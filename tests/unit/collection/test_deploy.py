@@ -124,7 +124,7 @@ def command(door, project, capsys):
 
 
 @pytest.mark.parametrize("mode", ["stack", "compose"])
-async def test_a_second_run_changes_nothing(swarm, stack, mode):
+async def test_a_second_run_changes_nothing(upgraded, stack, mode):
     first = await stack(mode)
     assert "created service shop_web" in first["actions"], first
     assert (await stack(mode))["actions"] == []
@@ -140,7 +140,7 @@ async def test_a_service_with_a_bind_mount_is_tied_to_a_host(swarm, stack, proje
     ]
 
 
-async def test_the_plan_is_a_diff_without_secrets(swarm, stack, command, project, monkeypatch):
+async def test_the_plan_is_a_diff_without_secrets(upgraded, stack, command, project, monkeypatch):
     await stack()
     (project / "s").write_text("hidden-two")
     monkeypatch.setenv("TOKEN", "second-token")
@@ -153,10 +153,10 @@ async def test_the_plan_is_a_diff_without_secrets(swarm, stack, command, project
         "-     secrets: shop_a_v1 at a",
     ):
         assert line in output.splitlines(), output
-    assert len((await swarm.call("GET", "/secrets"))[1]) == 5
+    assert len((await upgraded.call("GET", "/secrets"))[1]) == 5
 
 
-async def test_the_plan_shows_each_kind_of_change(swarm, stack, command, project):
+async def test_the_plan_shows_each_kind_of_change(upgraded, stack, command, project):
     await stack()
     added = (
         "image: web:2\n    labels: {a: b}\n    command: run\n    mem_limit: 1g\n    init: true\n    ulimits: {nproc: 5}"
@@ -218,7 +218,9 @@ async def test_an_image_whose_folders_cannot_be_read_gets_a_warning(upgraded, st
 
 
 @pytest.mark.parametrize("mode", ["stack", "compose"])
-async def test_a_renamed_service_is_pruned_before_its_successor_takes_its_port_or_volume(swarm, stack, project, mode):
+async def test_a_renamed_service_is_pruned_before_its_successor_takes_its_port_or_volume(
+    upgraded, stack, project, mode
+):
     await stack(mode)
     (project / "compose.yaml").write_text(PROJECT.replace("  web:", "  site:").replace("  db:", "  base:"))
     result = await stack(mode, prune=True)

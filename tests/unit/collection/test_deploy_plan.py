@@ -28,9 +28,9 @@ def planned(services, state=EMPTY, prune=False, **more):
     return make_plan(desired, replace(state, images=dict.fromkeys(services, Image("i", folders=[]))), Options(prune))
 
 
-def deployed(services, status="running", level=4, **more):
-    """The state after a deployment at this level. The tasks are on their fixed hosts, or else on host2."""
-    plan = planned(services, replace(EMPTY, level=level), **more)
+def deployed(services, status="running", **more):
+    """The state after a deployment. The tasks are on their fixed hosts, or else on host2."""
+    plan = planned(services, **more)
     task = {"Slot": 1, "Version": {"Index": 1}, "DesiredState": "running", "Status": {"State": status}}
     return replace(
         EMPTY,
@@ -41,6 +41,18 @@ def deployed(services, status="running", level=4, **more):
         ],
         networks={it.name: {"Id": it.name, **it.request} for it in plan.changes if isinstance(it, CreateNetwork)},
     )
+
+
+def deployed_by_0_5(services):
+    """Release 0.5 set no labels for Compose's tasks, and made each link an alias of its target."""
+    state = deployed(services)
+    specs = {it["Spec"]["Name"]: it["Spec"] for it in state.all_services}
+    for spec in specs.values():
+        del spec["Labels"]["swarm.task.compose"]
+        if link := spec["Labels"].pop("swarm.task.links", ""):
+            alias, target = link.split("=")
+            specs[target]["TaskTemplate"]["Networks"][0]["Aliases"].append(alias)
+    return state
 
 
 def on(host, *mounts):
@@ -123,7 +135,7 @@ def test_a_server_that_has_stopped_starts_again_but_finished_work_does_not(servi
 
 def test_the_first_deployment_after_an_upgrade_changes_only_labels_and_repeats_no_job():
     services = {"db": using("data"), "web": {"links": ["db:sql"]}, "migrate": using(mode="replicated-job")}
-    plan = planned(services, deployed(services, level=3))
+    plan = planned(services, deployed_by_0_5(services))
     assert {short: list(change.after) for short, change in plan.services.items()} == {
         "db": ["labels"],
         "web": ["labels"],
@@ -132,16 +144,14 @@ def test_the_first_deployment_after_an_upgrade_changes_only_labels_and_repeats_n
 
 def test_an_alias_that_two_services_had_leaves_both():
     services = {"x": {}, "y": {}, "a": {"links": ["x:db"]}, "b": {"links": ["y:db"]}}
-    changes = planned(services, deployed(services, level=3)).services
+    changes = planned(services, deployed_by_0_5(services)).services
     assert changes["x"].spec["TaskTemplate"]["Networks"][0]["Aliases"] == ["x"]
     assert changes["a"].spec["Labels"]["swarm.task.links"] == "db=s_x"
 
 
-def test_a_data_folder_is_managed_with_any_number_of_replicas_and_needs_new_agents():
+def test_a_data_folder_is_managed_with_any_number_of_replicas():
     services = {"a": using("./data", replicas=2)}
     assert planned(services).services["a"].spec["Labels"]["swarm.volumes"] == "shared"
-    refusal = refusals_of(planned(services, replace(EMPTY, level=3)))[0]
-    assert "./data" in refusal and "level 4" in refusal
 
 
 def test_data_that_a_changed_mount_leaves_behind_is_named():
@@ -157,11 +167,12 @@ def test_only_a_plain_dependency_is_met_by_a_start():
 
 
 def test_a_new_label_is_refused_if_the_agents_would_ignore_it():
-    services = {"a": {"labels": {"swarm.task.start_within": "5m"}}}
-    desired = Desired("s", contents={}, **translated(services))
-    for level, count in ((3, 1), (4, 0)):
+    services = {"a": {}}
+    desired, plan = Desired("s", contents={}, **translated(services)), planned(services)
+    plan.services["a"].spec["Labels"]["swarm.deploy.reversible"] = "true"
+    for level, count in ((8, 1), (9, 0)):
         state = replace(EMPTY, level=level)
-        assert len([*check_label_levels(desired, state, planned(services, state))]) == count
+        assert len([*check_label_levels(desired, state, plan)]) == count
 
 
 def test_a_dot_in_the_key_of_a_network_becomes_a_dash():

@@ -3,7 +3,6 @@
 import pytest
 from msgspec.structs import replace
 
-from swarm_agent.api.calls import CALLS, ApiCall
 from swarm_agent.manager.volumes import starts
 from swarm_agent.manager.volumes.set_aside import find_standing, judge_copy
 from swarm_agent.model.backup.backup_api import TaskWait
@@ -57,11 +56,6 @@ async def test_a_last_copy_stays_and_bad_input_is_named(shop, module):  # noqa: 
     for empty in ({"node": ""}, {"volume": ""}, {"copies": []}):
         assert "is empty" in (await module("swarm_disk", state="pruned", **empty))["msg"]
     assert (await module("swarm_disk", state="pruned", copies=["c1"], last_copy=True, check=True))["changed"]
-
-
-async def test_an_older_manager_is_named(shop, monkeypatch):  # noqa: F811
-    monkeypatch.setitem(CALLS, ("GET", "/swarm-agent/v1/disks"), ApiCall())
-    assert "before 0.8" in await shop("disk usage", code=1)
 
 
 def test_replaced_data_is_not_shown_as_redundant():

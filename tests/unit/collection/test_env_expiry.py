@@ -6,8 +6,7 @@ import pytest
 
 from swarm_agent.manager import history
 from swarm_agent.manager.variable_expiry import LIFETIME, count_down
-from swarm_agent.model.levels import V0_8
-from swarm_agent.model.objects import FeatureLevel, Secret
+from swarm_agent.model.objects import Secret
 from swarm_agent.model.service.depends_on import STACK
 from swarm_agent.model.specs import SecretSpec
 from swarm_agent.model.stack.deployments import KEPT
@@ -148,13 +147,3 @@ async def test_a_history_that_others_push_out_begins_it_only_after_swarm_down(sh
     await shop("-p other deploy")
     await wait(shop)
     assert not history.of_stack(shop.door.store.view(), "shop") and shop.count(Variable) == (not is_told)
-
-
-async def test_older_managers_get_no_new_kind(shop):
-    def lower_level(tx):
-        tx.delete(FeatureLevel, FeatureLevel.ID)
-        tx.create(FeatureLevel(id=FeatureLevel.ID, level=V0_8))
-
-    await shop.door.store.update(lower_level)
-    await run_and_forget(shop, DATA)
-    assert shop.count(VariableExpiry) == 0

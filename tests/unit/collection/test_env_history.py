@@ -4,13 +4,11 @@ import json
 
 import pytest
 
-from swarm_agent.manager.control import levels, variable_history
-from swarm_agent.model.levels import V0_7, LevelReport
+from swarm_agent.manager.control import variable_history
 from swarm_agent.model.objects import Service
 from swarm_agent.model.service.depends_on import STACK
 from swarm_agent.model.specs import ServiceSpec
 from swarm_agent.model.stack.variables import VariableRecord
-from swarm_agent.node.introspection import Introspection
 from swarm_agent.status.compose import compose
 from tests.support.terminal import answering
 from tests.unit.collection.test_env_verb import PATH, project, stored  # noqa: F401
@@ -111,16 +109,6 @@ async def test_a_terminal_gets_one_question_before_a_value_is_lost(shop, line):
     with answering("y"):
         await shop(f"env {line}")
     assert list_kept(shop) != ["1"]
-
-
-async def test_an_older_cluster_stores_no_record_and_promises_none(shop, monkeypatch):
-    monkeypatch.setattr(Introspection, "level", lambda _self: LevelReport(V0_7, V0_7))
-    monkeypatch.setattr(levels, "current", lambda _view: V0_7)
-    await post(shop, A="1")
-    with answering("y"):
-        told = await shop("env set A=2")
-    assert "no earlier values" in told and "env restore" not in told and not shop.count(VariableRecord)
-    assert "release 0.8" in await shop("env restore", code=1)
 
 
 async def test_the_modules_list_restore_and_purge(shop, module):

@@ -8,12 +8,11 @@ import sys
 import pytest
 
 import swarm_client
-from swarm_agent.access.privileges import BY_ADMINISTRATOR, NEVER, Privilege
 from swarm_client.compose.nodes import Findings
 from swarm_client.compose.project import Request, load_project
 from swarm_client.compose.translation import translate_project
 from swarm_client.rules.findings import KINDS, Consent, Finding, Severity
-from swarm_client.rules.grants import ACCESS, REJECTED, advise_grant, read_rejection
+from swarm_client.rules.grants import REJECTED, advise_grant, read_rejection
 from tests.support.checked_out import ROOT
 
 from .test_history import shop  # noqa: F401
@@ -36,12 +35,6 @@ def test_only_released_flags_allow_a_whole_kind():
 def test_nobody_is_asked_about_a_plan_with_an_error():
     found = [Finding(KINDS["empty"], "A", "fact"), Finding(REJECTED, "web", "fact")]
     assert all(it.stops for it in Consent(ask=pytest.fail).apply(found))
-
-
-@pytest.mark.parametrize("kind", ["bind", NEVER, BY_ADMINISTRATOR])
-def test_an_older_agents_sentence_means_the_same_as_the_fields(kind):
-    privilege = Privilege(kind, "/srv", "a cause")
-    assert read_rejection({"Message": privilege.refusal}) == (ACCESS, privilege.grant)
 
 
 def test_a_new_agents_sentence_is_not_read():

@@ -6,15 +6,12 @@ import re
 import pytest
 
 from swarm_agent.manager.control.routes import route_owner
-from swarm_agent.model import levels
 from swarm_client.api.errors import ClientError
-from swarm_client.deploy import reviewing
 from swarm_client.deploy.changes import DeclareService, Plan
 from swarm_client.deploy.phases import confirming
 from swarm_client.deploy.progress import FAILED, READY, Status, Watch
 from swarm_client.deploy.state import State
 from swarm_client.deploy.traffic import guards
-from swarm_client.resources import volumes
 from swarm_client.resources.service import Services
 from tests.unit.collection.test_deploy import command, project, stack
 
@@ -181,30 +178,6 @@ async def test_a_plan_warns_if_a_third_service_gets_a_guarded_path_meanwhile(upg
     file.write_text(file.read_text().replace('"admin":', '"staff":'))
     output = (await command("--dry-run", "--prune"))[1]
     assert re.search(r"shop_app .*a\.test/admin without .*shop_staff", output)
-
-
-@pytest.mark.parametrize("level", [levels.V0_6, levels.V0_7])
-async def test_an_older_cluster_gets_a_warning_about_what_its_guards_lack(
-    upgraded, project, stack, command, monkeypatch, level
-):
-    monkeypatch.setattr(volumes, "read_feature_level", lambda _client: level)
-    labels = spec(f"{ADMIN} routes.api.path=/api routes.api.strip_path=true")["Labels"]
-    (project / "compose.yaml").write_text(json.dumps({"services": {"app": {"image": "app:1", "labels": labels}}}))
-    texts = ("bypass the guards of shop_app", "a stripped route of shop_app may lead")
-    for _changes in (True, False):
-        code, output = await command("--dry-run")
-        assert code == 0 and [text in output for text in texts] == [level == levels.V0_6] * 2, output
-        await stack()
-
-
-async def test_a_label_that_an_older_agent_does_not_know_is_refused_for_its_level(
-    upgraded, project, command, monkeypatch
-):
-    monkeypatch.setattr(volumes, "read_feature_level", lambda _client: levels.V0_6)
-    monkeypatch.setattr(reviewing, "ask_cluster", lambda *_: ["label swarm.http.pass_preflight is not known here; use"])
-    (project / "compose.yaml").write_text(GUARDED.replace("allow: 192.0.2.1", "pass_preflight: 'true'"))
-    code, output = await command("--dry-run")
-    assert code and "level 5" in output and "not known" not in output
 
 
 @pytest.mark.parametrize("shared", ["", "ports: ['8080:81'], "])

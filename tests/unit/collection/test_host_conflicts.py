@@ -164,9 +164,9 @@ def test_the_same_service_of_a_project_with_another_name_is_a_writer_of_its_fold
     assert check(host, spec) == found and check(host, spec, present=spec) == []
 
 
-@pytest.mark.parametrize(("level", "status", "stops"), [(7, "ready", True), (7, "down", False), (6, "ready", False)])
-def test_a_first_deployment_with_data_does_not_take_a_slow_host_for_an_empty_one(level, status, stops):
-    state = State("shop", level, nodes=[NODE | {"Status": {"State": status}}], survey=(replace(HOST, error="slow"),))
+@pytest.mark.parametrize(("status", "stops"), [("ready", True), ("down", False)])
+def test_a_first_deployment_with_data_does_not_take_a_slow_host_for_an_empty_one(status, stops):
+    state = State("shop", nodes=[NODE | {"Status": {"State": status}}], survey=(replace(HOST, error="slow"),))
     plan = Plan([DeclareService("db", "shop_db", make_spec(), None, {}, {})], volumes={"data1"})
     assert [(it.words, it.stops) for it in check_hosts(state, plan)] == [("unseen-host:host1", stops)]
 

@@ -18,9 +18,9 @@ def label(shop):
 
 @pytest.fixture
 async def older(shop, monkeypatch):
-    """A service with a port, as the last release deployed it."""
+    """A service with a port, as release 0.9 deployed it."""
     with monkeypatch.context() as before:
-        before.setattr("swarm_client.rules.levels.IPV6_PORTS", 99)
+        before.setattr("swarm_client.deploy.plan.services.choose_ipv6_label", lambda *_: {})
         await shop.deploy(1, ports=["81:80"])
     return shop
 
@@ -87,11 +87,6 @@ async def test_an_ipv4_address_closes_a_port_over_ipv6(shop):
 
 async def test_a_plan_names_the_limit_of_ports(shop):
     assert "At most 100 ports of web" in await shop.deploy(1, ports=["9000-9100:9000-9100/udp"])
-
-
-async def test_a_cluster_with_older_agents_gets_a_note_and_no_label(swarm, command):
-    code, told = await command("--dry-run")
-    assert code == 0 and NOTE in told and "upgrade all hosts" in told and f"+     {LABEL}" not in told
 
 
 async def test_a_stack_file_stays_on_ipv4(upgraded, stack):

@@ -9,12 +9,10 @@ import time
 import pytest
 from msgspec.structs import replace
 
-from swarm_agent.manager.backups.cluster_state import read_state_plan
 from swarm_agent.manager.orchestrator.loop import Orchestrator
 from swarm_agent.manager.predicates import has_ended
 from swarm_agent.model import times
-from swarm_agent.model.errors import FailedPrecondition
-from swarm_agent.model.objects import ContainerStatus, FeatureLevel, ObservedEnd, Task, TaskStatus
+from swarm_agent.model.objects import ContainerStatus, ObservedEnd, Task, TaskStatus
 from swarm_agent.model.service.ends import EndRecord
 from swarm_agent.model.states import TaskState
 from swarm_client.api.client import Client
@@ -130,7 +128,8 @@ async def test_a_key_sees_no_record_or_job_of_another_stack(cli, keyed):
     for ask in (jobs.read_runs, jobs.start_run):
         with pytest.raises(ApiError, match="not found"):
             await asyncio.to_thread(ask, client, "blog_report")
-    assert await asyncio.to_thread(ends.read_causes, client, "blog") == {}
+    with pytest.raises(ApiError, match="not for blog"):
+        await asyncio.to_thread(ends.read_causes, client, "blog")
     await cli("down -p blog")
     for term in ("blog_web", task.id):
         assert "code 1" in await cli(f"explain {term}") and "no service" in await keyed(f"explain {term}", code=1)
@@ -147,15 +146,9 @@ async def test_the_modules_run_a_job_and_read_its_runs(cli, module):
     assert len(report["Runs"]) == 2 and report["Timeline"][-1]["Cause"] == "exit" and "Runs" not in web
 
 
-async def test_a_zone_must_exist_and_needs_the_level(shop):  # noqa: F811
+async def test_a_zone_must_exist(shop):  # noqa: F811
     shop.write(1, declare_job(schedule="CRON_TZ=Europe/Berln @daily"))
     assert "did you mean Europe/Berlin?" in await shop("deploy", code=1)
-    await shop.door.store.update(lambda tx: tx.update(replace(tx.get(FeatureLevel, FeatureLevel.ID), level=5)))
-    shop.write(1, declare_job())
-    assert "level 6" in await shop("deploy", code=1)
-    labels = {"swarm.backup.repository": "cluster", "swarm.backup.password": "key", "swarm.backup.schedule": SCHEDULE}
-    with pytest.raises(FailedPrecondition, match="time zone"):
-        read_state_plan(shop.door.store.view(), labels)
 
 
 async def test_a_job_that_comes_back_has_its_earlier_runs(cli):

@@ -13,7 +13,7 @@ ROOT = Path(__file__).parents[3]
 FOLDERS = ("client/swarm_cli", "collections/swarm/cluster/plugins")
 FEATURES = {name: level for name, level in vars(levels).items() if name.isupper() and name != "RELEASES"}
 LEVEL = re.compile(r"""(^|[._"'])(level|LEVEL)(_with_zone|_OF_\w+)?($|["']\]$|\()|\[.(Cluster|Agent).\]$""")
-CALLS = ("require_release", "lacks_call", "read_history", "Label", "_make_rows", "_make_internal_rows")
+CALLS = ("require_release", "Label", "_make_rows", "_make_internal_rows")
 
 
 def is_number(node):
@@ -52,7 +52,7 @@ def test_the_table_has_the_agents_levels():
         "read_feature_level(client) < 5",
         "node['feature_level'] < 5",
         "found['Cluster'] < 5",
-        "volumes.require_release(client, 6, 'this')",
+        "require_release(client, 6, 'this')",
     ],
 )
 def test_a_numbered_level_is_found(line):
@@ -65,9 +65,5 @@ def test_only_the_table_has_numbers_and_each_name_is_used():
     assert {name for text in sources.values() for name in re.findall(r"\blevels\.([A-Z]\w+)", text)} == {
         *FEATURES,
         "RELEASES",
+        "PATH",  # of api/levels.py
     }
-
-
-def test_the_web_page_agrees():
-    found = re.findall(r"const LEVEL_OF_(\w+) = (\d+)", "".join(map(Path.read_text, ROOT.glob("web/src/*.ts*"))))
-    assert found == [("RUNS", str(levels.JOB_RUNS))]

@@ -107,12 +107,6 @@ async def test_a_lost_host_fails_a_search_and_gets_the_purge_when_it_returns(sho
     assert list(log_purges.FEED.compute(shop.door.store.view(), node).purges) == ["shop"]
 
 
-async def test_an_older_cluster_says_what_it_cannot_search(shop, host, monkeypatch):
-    monkeypatch.setattr("swarm_cli.project.logs.read_feature_level", lambda _: 5)
-    assert "`swarm ps --all`" in await shop("logs --grep web")
-    assert "needs release 0.8" in await shop("logs --requests", code=1)
-
-
 async def test_a_removed_host_is_a_gap_and_fails_nothing(shop, host):
     web = shop.door.store.view().by_name(Service, "shop_web")
     status = TaskStatus(container_status=ContainerStatus(container_id="c"))

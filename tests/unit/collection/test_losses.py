@@ -2,7 +2,6 @@
 
 import pytest
 
-from swarm_agent.api.calls import CALLS, ApiCall
 from swarm_client.project.loss_news import describe_news
 from tests.unit.api.kit import make_node
 from tests.unit.status import kit
@@ -40,7 +39,7 @@ async def test_a_deployment_names_only_its_own_losses_and_only_once(shop):  # no
 
 
 def test_a_single_server_gets_one_hint():
-    findings = [{"Kind": kind, "Name": "a", "Severity": "bad", "Cost": f"the {kind}"} for kind in ("quorum", "volume")]
+    findings = [{"Kind": "volume", "Name": "a", "Severity": "bad", "Cost": "the volume"}]
     report = {"Hosts": [{"Hostname": "one", "Findings": findings}], "NoOffsiteCopy": True}
     told = describe_news({}, report, may_explain=True)
     assert told.startswith("Losing one would cost the volume. ") and told.count("swarm explain --lose") == 1
@@ -52,12 +51,6 @@ async def test_the_summary_for_an_access_key_is_about_its_stack_and_is_told_once
     assert "quorum" not in report["Summary"]
     bad = {"Severity": "bad", "Summary": "Losing one would cost service shop_db"}
     assert [describe_news(before, bad, may_explain=False) for before in ({}, bad)] == [f"{bad['Summary']}.", ""]
-
-
-async def test_an_older_manager_is_not_asked_about_one_host_instead(shop, module, monkeypatch):  # noqa: F811
-    monkeypatch.setitem(CALLS, ("GET", "/swarm-agent/v1/joint-loss"), ApiCall(on_manager=""))  # answers 404
-    assert "too old" in await shop("explain --lose all", code=1)
-    assert "too old" in (await module("swarm_loss_info", all_nodes=True))["msg"]
 
 
 async def test_the_module_predicts_each_several_and_all(swarm, module):

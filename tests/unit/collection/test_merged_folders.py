@@ -67,7 +67,7 @@ class World:
             for name, spec in self.specs.items()
         ]
         services = [{"ID": name, "Spec": spec} for name, spec in self.specs.items()]
-        return replace(EMPTY, level=5, all_services=services, tasks=tasks, volumes=[volume] * self.volume.exists())
+        return replace(EMPTY, all_services=services, tasks=tasks, volumes=[volume] * self.volume.exists())
 
     def plan(self, **options):
         state = replace(self.state, images=dict.fromkeys(self.services, Image("i", folders=[])))

@@ -1,4 +1,4 @@
-"""No answer is not "no": silence and errors are retried or called unknown, and only a level shows an agent's age."""
+"""No answer is not "no": silence and errors are retried or called unknown."""
 
 import ast
 import io
@@ -15,29 +15,24 @@ from swarm_client.api.client import Client
 from swarm_client.api.errors import ApiError, ClientError
 from swarm_client.deploy.image.uploading import count_present_layers
 from swarm_client.deploy.moving.files import add_files
-from swarm_client.deploy.moving.host import ComposeHost
 from swarm_client.operations.absence import find_lost_folders
 from swarm_client.operations.diagnosis import read_problems
 from swarm_client.resources import image_copies
-from swarm_client.resources.ends import read_causes
-from swarm_client.resources.predictions import predict_refusals
 from swarm_client.resources.service import Services
-from swarm_client.resources.survey import survey_hosts
 from tests.support.labkit import ROOT
 
 from .test_compose_move import container
 
-UNKNOWN_CALL, GONE = (404, {"message": "page not found"}), (404, {"message": "snapshot 7 does not exist"})
+GONE = 404, {"message": "snapshot 7 does not exist"}
 BROKEN = 500, {"message": "the engine has failed"}
 
 
 class Agent(Client):
     """Gives the answers for each end of a path in turn, and repeats the last. `otherwise` is for all other paths."""
 
-    def __init__(self, level=8, otherwise=GONE, **answers):
+    def __init__(self, otherwise=GONE, **answers):
         super().__init__(retry_seconds=1)
-        levels = (200, {"Agent": level, "Cluster": level}) if level else UNKNOWN_CALL
-        self.answers, self.otherwise = {"level": [levels], **answers}, otherwise
+        self.answers, self.otherwise = answers, otherwise
 
     def exchange(self, method, target, payload, headers):
         left = self.answers.get(target.partition("?")[0].rpartition("/")[2], [self.otherwise])
@@ -55,37 +50,14 @@ def quick_polls(monkeypatch):
     monkeypatch.setattr(polling, "time", passing)
 
 
-NEWER_CALLS = {
-    "ends": (6, lambda client: read_causes(client, "s")),
-    "survey": (7, lambda client: survey_hosts(client, "s")),
-    "prediction": (4, lambda client: predict_refusals(client, {})),
-    "measure": (8, lambda client: ComposeHost(client, "s", "n", "host2").ask_original("measure", "v", "/v")),
-}
-
-
-@pytest.mark.parametrize(("level", "ask"), NEWER_CALLS.values(), ids=NEWER_CALLS)
-def test_only_an_older_agent_is_excused_for_a_404(level, ask):
-    assert not ask(Agent(level - 1, UNKNOWN_CALL)) and not ask(Agent(0, UNKNOWN_CALL))
-    with pytest.raises(ApiError, match="snapshot 7"):
-        ask(Agent(level))
-
-
-@pytest.mark.parametrize("name", ["ends", "survey"])
-def test_a_key_goes_on_without_a_call_that_it_may_not_make(name):
-    assert not NEWER_CALLS[name][1](Agent(5, (403, {"message": "for administrators only"})))
-
-
 def test_an_upload_outlasts_the_removal_of_another_image():
     assert count_present_layers(Agent(layers=[GONE, (200, {"Present": 2})]), "s", ["a"]) == 2
     with pytest.raises(ClientError, match="snapshot 7"):
         count_present_layers(Agent(), "s", ["a"])
-    with pytest.raises(ClientError, match="upgrade"):
-        count_present_layers(Agent(4, UNKNOWN_CALL), "s", ["a"])
 
 
 def test_unknown_problems_have_their_real_reason():
     assert "snapshot 7" in read_problems(Agent()).unknown
-    assert "too old" in read_problems(Agent(0, UNKNOWN_CALL)).unknown
 
 
 def test_a_silent_manager_is_asked_again_and_never_replaced_by_the_registry():
@@ -101,7 +73,7 @@ def test_a_silent_manager_is_asked_again_and_never_replaced_by_the_registry():
 
 def test_a_silent_host_may_have_the_image():
     hosts = [
-        {"Hostname": "host1", "Ready": True, "Error": "the host does not have it"},
+        {"Hostname": "host1", "Ready": True, "Error": "the host does not have it", "Absent": True},
         {"Hostname": "host2", "Error": "the host is down"},
     ]
     assert image_copies.describe_absence(Agent(images=[(200, hosts)]), "app") == "no host has app"
@@ -150,7 +122,7 @@ def test_state_backups_are_not_replaced_unasked_after_an_error():
 
 
 ABOUT_AN_OBJECT = {
-    *("errors.is_absence", "failover.retry_races", "patient_client.call", "connection.call", "levels._may_be_unknown"),
+    *("errors.is_absence", "failover.retry_races", "patient_client.call", "connection.call"),
     *("log_streams.lines", "run.remove", "folder_reading._query_volume", "images._inspect_image", "networks.find"),
     *("folder_reading.find_folder_base", "reading.locate_volumes", "fetching._may_be_in_registry", "networks.remove"),
     *("volume_recovery.search_backups", "service._network", "volume_changes.adopt_copy", "swarm_import._adopt"),
@@ -158,7 +130,7 @@ ABOUT_AN_OBJECT = {
 
 
 def test_no_further_function_reads_a_404():
-    """For an object that is gone, read the error's `is_absence`. For an agent's age, call `lacks_call`."""
+    """For an object that is gone, read the error's `is_absence`."""
     folders = (ROOT / "client/swarm_cli", ROOT / "plugins/modules", ROOT / "plugins/module_utils")
     found = set()
     for path in (path for folder in folders for path in folder.rglob("*.py")):

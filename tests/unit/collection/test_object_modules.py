@@ -170,7 +170,7 @@ async def test_a_network_lookup_is_retried_after_a_temporary_manager_failure(
 
     monkeypatch.setattr(client.Client, "call", once_wrong)
     assert (await module("swarm_network", name="back"))["changed"] is False
-    assert asked[:3] == ["/networks/back", "/swarm", "/networks/back"]
+    assert asked[1:4] == ["/networks/back", "/swarm", "/networks/back"]
 
 
 # --- stacks ----------------------------------------------------------------------------------------------------------

@@ -284,7 +284,7 @@ async def test_a_tag_that_moves_to_another_debian_gives_a_warning_and_so_does_th
     assert "from Debian 13 to Debian 11" in await host.swarm("rollback --yes --allow database:db")
 
 
-async def test_the_tags_tell_the_c_library_if_an_older_agent_does_not(host, monkeypatch):
+async def test_the_tags_tell_the_c_library_if_the_agent_does_not(host, monkeypatch):
     monkeypatch.setattr(images, "_POSTGRES", re.compile("PG_MAJOR=|PGDATA="))
     await host.deploy("postgres:17-alpine")
     make_database(host.volumes / "shop_a", 17)

@@ -9,13 +9,10 @@ import pytest
 from msgspec.structs import replace
 
 import swarm_client
-from swarm_agent.manager.control import levels
-from swarm_agent.model.levels import V0_9
 from swarm_agent.model.objects import AnswerCheck, CheckState, Network, Service
 from swarm_agent.model.stack.deployments import Deployment, DeploymentResult
 from swarm_agent.model.stack.previews import PreviewSetup
 from swarm_agent.model.volume.volumes import Volume
-from swarm_client.resources.previews import SETUPS
 from tests.unit.api.kit import NODE_ID
 
 from .test_history import shop
@@ -84,15 +81,6 @@ async def test_isolation_changes_only_while_there_is_no_preview(shop):
         await finish_removal(shop, "shop--a")
         await shop(f"preview set shop {flag}")
         assert read_settings(shop).isolated == (flag == "--isolated")
-
-
-async def test_isolation_needs_level_8(shop, monkeypatch):
-    settings = {"Domain": "preview.test", "Limit": 1, "Lifetime": 60, "Memory": 2**29}
-    monkeypatch.setattr(levels, "current", lambda _view: V0_9)
-    assert (await shop.door.call("POST", f"{SETUPS}/shop", settings))[0] == 200
-    assert (await shop.door.call("POST", f"{SETUPS}/shop", settings | {"Isolated": True}))[0] != 200
-    monkeypatch.setattr("swarm_client.resources.volumes.read_feature_level", lambda _client: V0_9)
-    assert "release 0.10" in await shop("preview set shop --isolated", code=1)
 
 
 async def test_the_module_and_python_isolate_with_check_mode(shop, module):

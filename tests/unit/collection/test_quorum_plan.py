@@ -20,6 +20,7 @@ from swarm_agent.model.report.quorum import (
 )
 from swarm_agent.model.times import SECOND, rfc3339
 from swarm_client.operations.quorum_plan import make_plan
+from swarm_client.rules.reasons import REMOVED
 from swarm_client.rules.remedies import advise_commands
 
 NOW = 1_800_000_000
@@ -72,7 +73,6 @@ def test_a_higher_term_beats_a_longer_log_and_a_worker_that_only_a_survivor_reac
         ({"h1": manager(1), "h2": manager(2, observed(3, Presence.AGENT, position(3)))}, "majority.*2377/tcp"),
         ({"h1": manager(1), "h2": host(2, state="locked", node_id="")}, "h2 is locked"),
         ({"h1": manager(1), "h2": host(2, state="stopped", node_id="")}, "systemctl start swarm-agent"),
-        ({"h1": host(1, state="old")}, "--force-new-cluster"),
         ({"h1": manager(1), "h6": host(6, cluster_id="other")}, "same cluster.*h6"),
         ({"h6": host(6)}, "state backup.*swarm_backup_key_file"),
         (
@@ -96,7 +96,6 @@ def test_refusals(reports, text):
         ({"h6": host(6)}, "swarm_backup_key_file", "--password-file"),
         ({"h6": host(6, state="absent", node_id="")}, "restore.yml", "`swarm restore`"),
         ({"h1": manager(1, has_leader=True)}, "replace_node.yml", "`swarm host replace"),
-        ({"h1": host(1, state="old")}, "replace_node.yml", "`swarm host replace"),
     ],
 )
 def test_a_refusal_advises_the_front_end_that_the_user_has_started(reports, ansible_words, command_words):
@@ -136,7 +135,7 @@ def test_each_interruption_is_taken_up():
     assert (resumed["action"], resumed["lost"], resumed["lost_hosts"]) == ("resume", ["n3"], ["h2", "h3"])
 
     done = manager(1, has_leader=True, without=[2, 3], recovery=recovery(2, 3, finished=True))
-    stale = make_plan({"h1": done, "h3": host(3, state="error", error=HOST_REMOVED)}, ADDRESSES)
+    stale = make_plan({"h1": done, "h3": host(3, state="error", error=HOST_REMOVED, error_kind=REMOVED)}, ADDRESSES)
     assert (stale["action"], stale["lost_hosts"]) == ("forget", ["h2", "h3"])
     assert "has a quorum" in make_plan({"h1": done}, {"h1": ["10.0.0.1"]})["refusals"][0]
 

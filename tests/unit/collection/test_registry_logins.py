@@ -273,15 +273,6 @@ async def test_a_module_stores_the_login_that_it_is_asked_for(swarm, module, hub
     assert stored_login(swarm)["password"] == "first" and not hub.anonymous_requests
 
 
-async def test_agents_that_never_pull_without_the_stored_login_get_it_renewed(shop, hub, monkeypatch):
-    shop.write(1, image=PUBLIC)
-    await shop("deploy --with-registry-auth")
-    monkeypatch.setattr("swarm_client.rules.levels.ANONYMOUS_RETRY", 1000)
-    hub.sign_in("second")
-    await shop("deploy")
-    assert stored_password(shop) == "second"
-
-
 async def test_a_login_that_the_registry_has_refused_replaces_none(shop, hub):
     shop.write(1, image=PUBLIC)
     await shop("deploy --with-registry-auth")

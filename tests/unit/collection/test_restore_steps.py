@@ -10,7 +10,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils import restore
 @pytest.mark.parametrize(("state", "is_finished"), [("ok", True), ("failed", False)])
 def test_the_mark_of_a_restore_stays_until_the_state_is_off_site(monkeypatch, state, is_finished):
     status = {"Repository": "s3:backups", "Copies": [{"Busy": False, "State": state}]}
-    client = Mock(find=lambda path: status if path.endswith("offsite") else [])
+    client = Mock(get=lambda path: status if path.endswith("offsite") else [])
     plan = {"names": [], "volumes": [], "unknown_volumes": []}
     params = {"hosts": [], "wait_timeout": 1, "plan": plan, "trial": False}
     labels = {restore.LABEL: "paused 1a 1a"}

@@ -5,8 +5,6 @@ from __future__ import annotations
 import re
 from typing import Any
 
-import pytest
-
 from tests.unit.api.kit import Door
 
 from .conftest import Module
@@ -99,15 +97,6 @@ async def test_the_namespaces_of_the_host_are_given_and_taken_back(upgraded: Doo
     assert created["service"]["Spec"]["Labels"] == {"swarm.task.pid": "host", "swarm.task.ipc": "host"}
     changed = await module("swarm_service", name="web", pid="private", wait=False)
     assert changed["service"]["Spec"]["Labels"] == {"swarm.task.ipc": "host"}
-
-
-@pytest.mark.parametrize(
-    "option",
-    [{"pid": "host"}, {"ipc": "host"}, {"mounts": [{"type": "tmpfs", "target": "/t", "tmpfs_options": ["uid=1"]}]}],
-)
-async def test_what_older_workers_cannot_apply_needs_a_level(swarm: Door, module: Module, option: dict) -> None:
-    refused = await module("swarm_service", name="web", image="web:1", wait=False, **option)
-    assert refused["failed"] and "level 5" in refused["msg"]
 
 
 async def test_omitted_options_keep_their_values(swarm: Door, module: Module) -> None:

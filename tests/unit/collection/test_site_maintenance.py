@@ -131,11 +131,6 @@ async def test_a_key_switches_only_its_own_stack(shop):
             assert shop.count(Maintenance) == (method != "DELETE")
 
 
-async def test_older_routers_would_ignore_maintenance_so_it_is_refused(swarm):
-    status, answer = await swarm.call("POST", f"{PATH}/shop", REQUEST)
-    assert status >= 400 and "level 6" in answer["message"]
-
-
 async def deploy_page(site, data, line="deploy", code=0):
     web = {"image": "web", "labels": ROUTED | {"swarm.http.error_page": "oops"}}
     document = {"services": {"web": web, "db": {"image": "db"}}, "configs": {"oops": {"file": "oops.html"}}}

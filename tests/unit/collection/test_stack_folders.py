@@ -15,14 +15,14 @@ KEEPS_DB = {
 }
 
 
-def chosen(service, declared=("/db",), current=None, level=4):
+def chosen(service, declared=("/db",), current=None):
     """The service's folders if they are kept, and the warnings."""
     found = translated({"a": service})
     params = found["services"]["a"]
     folders = {"a": Folders.from_service("s_a", params, current, declared)}
     owners = {"s_a.1.db": "host1"} if current else {}
     _, keeping, warnings = add_kept_folders(
-        [User.from_service("a", "s_a", params, found["steps"]["a"])], folders, owners, level
+        [User.from_service("a", "s_a", params, found["steps"]["a"])], folders, owners
     )
     return keeping.get("a"), " ".join(map(str, warnings))
 
@@ -56,17 +56,10 @@ def test_a_folder_is_kept_unless_something_is_mounted_there_or_it_is_scratch(ser
     assert (folders and folders.paths, warning) == (paths, "")
 
 
-@pytest.mark.parametrize(
-    ("service", "level", "reason"),
-    [
-        (using(labels={"swarm.volumes": "local"}), 4, "not managed"),
-        (using("node"), 4, "not managed"),
-        ({}, 3, "older release"),
-    ],
-)
-def test_a_folder_that_cannot_be_kept_gets_a_warning(service, level, reason):
-    folders, warning = chosen(service, level=level)
-    assert folders is None and reason in warning and "loses" in warning and "/db" in warning
+@pytest.mark.parametrize("service", [using(labels={"swarm.volumes": "local"}), using("node")])
+def test_a_folder_that_cannot_be_kept_gets_a_warning(service):
+    folders, warning = chosen(service)
+    assert folders is None and "not managed" in warning and "loses" in warning and "/db" in warning
 
 
 @pytest.mark.parametrize(("service", "declared"), [(using(replicas=3), ["/db"]), ({}, None)])

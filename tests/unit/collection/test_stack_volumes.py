@@ -158,11 +158,6 @@ def test_the_data_on_a_fixed_host_are_the_ones_to_adopt(constraints, source, own
     assert plan_adoptions([user], {"a": {"Name": "s_a", "TaskTemplate": task}}, owners) == adopted
 
 
-def test_an_older_cluster_gets_only_fixed_hosts():
-    decision = decided(None, a=using("data"))
-    assert (decision.labels, decision.pinned) == ({}, {"a": ""})
-
-
 def test_plain_labels_for_the_cluster_go_to_the_service():
     given = {"swarm.http.host": "a.test", "swarm.backup.keep": "7", "swarm.volumes": "local", "swarm.httpd": "x"}
     service = translated({"a": {"labels": given}})["services"]["a"]

@@ -76,13 +76,12 @@ async def test_a_time_without_history_is_refused(shop, since, error):  # noqa: F
 
 
 async def test_hosts_disks_and_volumes_and_the_hosts_that_cannot_answer(shop, measured):  # noqa: F811
-    others = make_node("o", "old"), make_node("d", "dead", state="down"), with_agent(make_node("s", "silent"))
+    others = make_node("d", "dead", state="down"), with_agent(make_node("s", "silent"))
     await shop.door.store.update(lambda tx: [tx.create(node) for node in others])
     told = " ".join((await shop("stats --hosts")).split())
     assert "1 GiB 1 GiB 2 GiB 7.0%" in told and "/data 1 GB 1 GB 4 GB" in told and "dead - - 2 GiB - ···" in told
     for text in (
         "dead are missing: it is down",
-        "old are missing: it runs a release before",
         "silent are missing: its",
     ):
         assert text in told

@@ -252,7 +252,7 @@ async def test_the_stop_holds_after_down_and_for_an_empty_secret_of_a_pipeline(s
     assert "empty PASSWORD" in await shop("deploy", code=1)
 
 
-async def test_an_older_cluster_deploys_and_stops_but_stores_nothing(swarm, module, tmp_path):
+async def test_the_module_stops_before_it_empties_a_variable(upgraded, module, tmp_path):
     def desired(value):
         request = Request([{"services": {"web": {"image": "web", "environment": {"A": value}}}}], str(tmp_path), "s")
         return translate_project(load_project(request, Findings())).desired
@@ -261,8 +261,6 @@ async def test_an_older_cluster_deploys_and_stops_but_stores_nothing(swarm, modu
     assert (await module("swarm_stack", desired=desired("1"), **options))["changed"]
     assert "empty A" in (await module("swarm_stack", desired=desired("$A"), **options))["msg"]
     assert (await module("swarm_stack", desired=desired("$A"), allow_empty=True, **options))["changed"]
-    status, answer = await swarm.call("POST", "/swarm-agent/v1/variables/s", {"Set": {"A": {"Data": "1"}}})
-    assert status == 400 and "level 5" in answer["message"]
 
 
 async def test_no_plan_error_or_page_shows_an_old_or_a_new_value(shop):

@@ -24,7 +24,7 @@ def check(folder, app, subnet=None, is_deployed=False, **facts):
     document = {"services": {"app": {"image": "i", **app}}, "networks": networks}
     found = translate_project(load_project(Request([document], str(folder), "s"), Findings()), lambda _: {})
     desired = Desired("s", contents=found.contents, **found.desired)
-    state = replace(EMPTY, level=7, images={"app": Image("i", folders=[])}, **facts)
+    state = replace(EMPTY, images={"app": Image("i", folders=[])}, **facts)
     plan = make_plan(desired, state, Options())
     if is_deployed:
         state = replace(state, all_services=[{"Spec": plan.services["app"].spec}])

@@ -196,7 +196,6 @@ async def test_an_adoption_announces_no_loss(upgraded, repository, capsys):
     [
         pytest.param(500, NoLeader().answer(), id="election"),
         pytest.param(409, {"message": "in other words", "kind": "busy"}, id="busy"),
-        pytest.param(409, {"message": "volume data is busy with a backup on spare"}, id="busy in release 0.5"),
     ],
 )
 async def test_a_restore_starts_after_a_temporary_refusal(

@@ -6,14 +6,11 @@ import re
 import pytest
 from msgspec.structs import replace
 
-from swarm_agent.manager.control import levels
 from swarm_agent.manager.orchestrator.tasks import new_task
 from swarm_agent.manager.volumes import listing
-from swarm_agent.model.levels import V0_5, V0_6, LevelReport
 from swarm_agent.model.objects import Service
 from swarm_agent.model.volume.volume_messages import Found, Marker, MarkerState, VolumeReport
 from swarm_agent.model.volume.volumes import HostVolumes, Volume, VolumeState
-from swarm_agent.node.introspection import Introspection
 from swarm_cli.main import main
 from swarm_client.compose.nodes import Findings
 from swarm_client.compose.project import Request, load_project
@@ -26,19 +23,17 @@ DATA = [{"type": "volume", "source": "data", "target": "/data"}]
 
 
 @pytest.fixture
-async def cluster(swarm, monkeypatch):
-    """A cluster at the feature level of volumes, whose worker `second` owns the volume `data`."""
-    monkeypatch.setattr(Introspection, "level", lambda _self: LevelReport(V0_5, V0_5))
+async def cluster(upgraded):
+    """A cluster whose worker `second` owns the volume `data`."""
 
     def fill(tx):
-        levels.raise_to(tx, V0_5)
         tx.create(make_node(SECOND, "second"))
         tx.create(Volume(id="v", name="data", state=VolumeState.READY, node_id=SECOND, hostname="second", generation=1))
         found = Found("data", marker=Marker("v", 1, MarkerState.OPEN), size=5)
         tx.create(HostVolumes(id=SECOND, report=VolumeReport(volumes=[found])))
 
-    await swarm.store.update(fill)
-    return swarm
+    await upgraded.store.update(fill)
+    return upgraded
 
 
 async def labels(door, path="/swarm"):
@@ -74,7 +69,6 @@ async def test_a_new_binding_key_replaces_the_old_secret(cluster, module):
 
 
 async def test_the_addresses_for_notifications_become_a_secret(cluster, module):
-    await cluster.store.update(lambda tx: levels.raise_to(tx, V0_6))
     for changed in (True, False):
         result = await module("swarm_cluster", notify=["heartbeat=http://localhost/x"], notify_after="5m", labels={})
         assert result.get("changed") is changed, result
@@ -85,7 +79,6 @@ async def test_the_addresses_for_notifications_become_a_secret(cluster, module):
 
 
 async def test_the_options_of_the_dns_provider_become_a_secret(cluster, module):
-    await cluster.store.update(lambda tx: levels.raise_to(tx, V0_6))
     for token, changed in (("first-token", True), ("first-token\n", False), ("second-token", True)):
         result = await module("swarm_cluster", acme_dns_provider="ddns", acme_dns_options={"auth_token": token})
         assert result.get("changed") is changed, result

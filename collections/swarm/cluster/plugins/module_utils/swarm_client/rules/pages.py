@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import json
+import codecs
 import re
 
 LARGEST_PAGE = 32 * 1024  # bytes of UTF-8; with a route's headers, a page must fit into one buffer of HAProxy
@@ -11,8 +11,9 @@ _CONTROL = re.compile(r"[\x00-\x08\x0b\x0e-\x1f]")
 
 def decode_page(data: bytes) -> str:
     """Return the text of a page's file. Raises ValueError."""
+    encoding = "utf-16" if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) else "utf-8"
     try:
-        text = data.decode(json.detect_encoding(data)).lstrip("\ufeff")
+        text = data.decode(encoding).lstrip("\ufeff")
     except UnicodeDecodeError as error:
         line = data.count(b"\n", 0, error.start) + 1
         raise ValueError(f"line {line} of the page is not UTF-8; save the page as HTML in UTF-8") from None

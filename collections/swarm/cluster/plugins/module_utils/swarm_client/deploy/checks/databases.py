@@ -145,7 +145,7 @@ def _read_image(services: Services, state: State, reference: str) -> ImageFacts 
 def _read_volume(services: Services, state: State, volume: str) -> dict[str, str] | None:
     """Return what a volume's host reports about the PostgreSQL data folders in it.
 
-    Returns None for a host's folder, a driver's volume and a host that is down."""
+    Returns None for a host's folder, a driver's volume, a host that is down, and a volume too large to search."""
     client = services.client
     if not volume or "{{" in volume:
         return None
@@ -156,6 +156,7 @@ def _read_volume(services: Services, state: State, volume: str) -> dict[str, str
             if len(holders) != 1:
                 return None if hosts else {}
             node = inspect_node(client, holders[0])["ID"]
-        return dict(client.get(f"/swarm-agent/v1/nodes/{node}/folders/{volume}", postgres=True)["Postgres"])
+        folders = client.get(f"/swarm-agent/v1/nodes/{node}/folders/{volume}", postgres=True)["Postgres"]
     except ApiError:
         return None
+    return None if folders is None else dict(folders)

@@ -279,7 +279,7 @@ def backup(manager):
         return [api(manager, "swarm"), *(one for path in LISTS for one in api(manager, path))]
 
     before = objects()
-    manager.exec(f"rm -f {HOME}/backup; {program('swarmctl')} snapshot save {HOME}/backup")
+    manager.exec(f"rm -f {HOME}/backup; {program('swarmctl')} state save {HOME}/backup")
     return before if objects() == before else None
 
 

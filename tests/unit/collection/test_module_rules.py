@@ -1,6 +1,5 @@
 """Each module that declares something survives a race with itself, and its check mode predicts a refusal."""
 
-import itertools
 import json
 import re
 
@@ -157,11 +156,11 @@ async def test_check_mode_fails_or_warns_if_the_real_run_fails(name, used, modul
     ],
 )
 async def test_a_stack_survives_an_outage_at_each_kind_of_request(module, door, monkeypatch, mode, arrives, failure):
-    exchange, tried, requests = Client.exchange, set(), itertools.count()
+    exchange, tried = Client.exchange, {("GET", "/swarm-agent/v1/level")}  # the first request gets no patience
 
     def fail_once(client, method, target, *request):
         kind = method, re.sub("[a-z0-9]{25}", "", target.partition("?")[0])
-        if not next(requests) or kind in tried:
+        if kind in tried:
             return exchange(client, method, target, *request)
         tried.add(kind)
         if arrives:

@@ -107,7 +107,7 @@ def choose_target(setup: PreviewSetupInfo, branch: str) -> PreviewTarget:
         is_isolated=bool(settings.get("Isolated") or described.get("IsIsolated")),
         has_login=described.get("HasLogin", False),
         lacking=list_lacking(settings, described) if seed else [],
-        original_hosts=setup["OriginalHosts"],
+        original_hosts=setup.get("OriginalHosts", {}),  # check mode may have no set-up
     )
 
 

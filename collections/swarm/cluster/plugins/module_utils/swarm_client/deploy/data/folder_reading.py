@@ -101,7 +101,7 @@ def read_folder_kinds(client: Client, state: State, read_only: list[str]) -> dic
 
     A folder that is now read-only is omitted, and so leaves its volume, if no task has ever written to it."""
     kinds = find_deployed_kinds(state, read_only)
-    # A stack that release 0.6 has deployed calls every folder with a volume data.
+    # The command of release 0.6 has deployed every folder with a volume as data.
     data = {name_folder_volume(state.stack, path): path for path, kind in kinds.items() if kind == DATA}
     found = read_volume_files(client, state, data)
     kinds |= {data[volume]: MERGED for volume, files in found.items() if files.version not in ("", NO_FILES)}

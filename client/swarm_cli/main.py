@@ -6,6 +6,7 @@ import argparse
 import errno
 import gc
 import importlib
+import itertools
 import os
 import re
 import signal
@@ -19,7 +20,7 @@ from swarm_client.rules.remedies import advise_commands
 
 from .arguments import CLUSTER, FLAGS, PROJECT, add_shared, below, merge_shared, refuse_empty_targets
 from .compose_advice import ADVICE
-from .groups import overview
+from .groups import GROUPS, overview
 from .output import Output
 from .session import Session
 from .verbs import USAGE_ERROR, Parser
@@ -31,6 +32,8 @@ PROJECT_VERBS = (
     "deploy", "ps", "logs", "exec", "run", "forward", "restart", "config", "down", "history", "rollback", "env",
     "up", "stop", "start", "scale", "cp", "job", "maintenance", "preview", "stats",
 )  # fmt: skip
+LAZY_VERBS = {"", "-h", "--help", *itertools.chain(*GROUPS.values())} - set(PROJECT_VERBS)
+"""These load the parsers of all verbs. A project's verb must not be lazy: --allow knows only the imported checks."""
 
 
 def parser(verb: str = "") -> argparse.ArgumentParser:
@@ -58,8 +61,16 @@ def parser(verb: str = "") -> argparse.ArgumentParser:
     return top
 
 
+def _import_lazily() -> None:
+    """Let the imports of this package wait for their first use (PEP 810). mypy checks for Python 3.11."""
+    sys.set_lazy_imports_filter(lambda importer, *_: importer.startswith("swarm_cli."))  # type: ignore[attr-defined]
+    sys.set_lazy_imports("all")  # type: ignore[attr-defined]
+
+
 def _own_parser(verb: str) -> argparse.ArgumentParser:
     """The parser for this process. Imports leave little garbage, so Python need not search them, now or at the exit."""
+    if verb in LAZY_VERBS:
+        _import_lazily()
     gc.disable()
     top = parser(verb)
     gc.freeze()

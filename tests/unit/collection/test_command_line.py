@@ -120,6 +120,18 @@ def test_it_imports_nothing_that_only_linux_has():
     )
 
 
+@pytest.mark.skipif(sys.version_info < (3, 15), reason="the command needs Python 3.15")
+def test_a_verb_about_the_cluster_loads_no_deployment_code_and_has_its_whole_help():
+    script = """
+import atexit, sys
+from swarm_cli.main import main
+atexit.register(lambda: print("swarm_client.deploy.run" in sys.modules))
+main()
+"""
+    *lines, is_loaded = python("-c", script, "volume", "--help").splitlines()
+    assert is_loaded == "False" and "restore" in " ".join(lines)
+
+
 def test_it_has_the_version_and_the_packages_of_the_agent():
     assert python("-m", "swarm_cli", "--version") == f"swarm {swarm_agent.__version__}\n"
     ours, theirs = (

@@ -349,7 +349,7 @@ def test_status_reports_a_failed_release_after_the_stack_was_down():
 
 
 def test_a_refused_question_for_the_level_does_not_make_the_cluster_old():
-    _, release = check(Project(key=True), Deploy(), Deploy(flaw=Flaw.ERRORS, fault=Fault(Strike.NOT_FOUND, 9)))
+    _, release = check(Project(key=True), Deploy(), Deploy(flaw=Flaw.ERRORS, fault=Fault(Strike.NOT_FOUND, 2)))
     assert release.struck.endswith("/level") and release.code == 1
 
 
@@ -386,7 +386,7 @@ def test_a_service_that_the_user_has_taken_down_is_no_leftover_of_a_release():
 
 def test_a_release_is_the_first_one_after_a_removal_that_was_not_recorded():
     down = Down(fault=Fault(Strike.ELECTION, 5, writes=True, late=True))
-    _, removal, release = check(Project(scheduled_job=True), Deploy(), down, Deploy(fault=Fault(Strike.TIMEOUT, 52)))
+    _, removal, release = check(Project(scheduled_job=True), Deploy(), down, Deploy(fault=Fault(Strike.TIMEOUT, 51)))
     assert removal.code == 1 and "not created: shop_report" in release.error
 
 

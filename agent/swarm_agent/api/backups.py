@@ -12,7 +12,6 @@ from swarm_agent.manager.backups import (
     replication,
     restores,
     search,
-    service_start,
     set_restores,
     sets,
     steps,
@@ -47,10 +46,10 @@ from .running_owner import refuse_second_writer
 async def inspect(context: Context) -> Response:
     view = await context.store.read()
     volume = find_subject(view, context.term)
-    state, unstarted = view.get(BackupState, volume.id), service_start.find_unstarted_service(view, volume)
+    state = view.get(BackupState, volume.id)
     waits = starts.waits(view, volume, times.now())
     if state is None:
-        bare = Backups(volume=volume.name, generation=volume.generation, unstarted=unstarted, waits=waits)
+        bare = Backups(volume=volume.name, generation=volume.generation, waits=waits)
         return json_response(bare)
     known = [*state.snapshots, *findings.list_outside_backups(view, state, volume)]
     newest = findings.find_newest_backup(state, volume, known)
@@ -68,7 +67,6 @@ async def inspect(context: Context) -> Response:
         newest=newest.id if newest is not None else "",
         listed_at=state.listed_at,
         copies=state.copies,
-        unstarted=unstarted,
         waits=waits,
         partners=[partner.name for _, partner in sets.list_partners(view, volume)],
         mix=sets.describe_present_mix(view, state, volume),

@@ -18,7 +18,7 @@ from .base import api_name
 from .objects import Node
 
 LOWEST = 1  # of an agent that reports no level
-V0_3, V0_4, V0_5, V0_6, V0_7, V0_8, V0_9, V0_10, V0_11 = 1, 2, 3, 4, 5, 6, 7, 8, 9
+V0_11 = 9
 
 CURRENT = 9
 """This agent's level. The collection reads this line from an agent's archive, so it must stay a plain number."""

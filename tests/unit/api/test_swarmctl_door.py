@@ -181,7 +181,7 @@ async def test_an_invalid_schedule_is_rejected_and_a_valid_one_is_explained(led:
     spec = {"Name": "night", "TaskTemplate": {"ContainerSpec": {"Image": "x"}}, "Mode": {"ReplicatedJob": {}}}
     bad = {**spec, "Labels": {"swarm.job.cron": "61 * * * *"}}
     status, answer = await led.call("POST", "/v1.41/services/create", bad)
-    assert status == 400 and re.search(r"swarm\.job\.cron: '61'.* 0-59", answer["message"])
+    assert status == 400 and re.search(r"swarm\.job\.cron: '61 .*bad minute.* 0-59", answer["message"])
     good = {**spec, "Labels": {"swarm.job.cron": "0 3 1 1 *"}}
     assert (await led.call("POST", "/v1.41/services/create", good))[0] == 201
     printed = await ctl(led, "explain", "night")

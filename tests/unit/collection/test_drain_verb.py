@@ -13,7 +13,7 @@ import pytest
 from ansible.parsing.vault import VaultLib, VaultSecret
 from msgspec.structs import replace
 
-from swarm_agent.model.levels import V0_10, V0_11
+from swarm_agent.model.levels import V0_11
 from swarm_agent.model.objects import FeatureLevel, Node
 from swarm_agent.model.specs import Placement
 from swarm_cli.hosts import availability, described, inventory
@@ -24,6 +24,7 @@ from swarm_client.api.errors import ClientError
 from swarm_client.operations import absence
 from swarm_client.operations import availability as guards
 from swarm_client.resources.routes import ROUTER_LABEL
+from swarm_client.rules.levels import OLDEST
 from swarm_client.transport import clusters
 from swarm_client.transport.endpoint import Endpoint
 from swarm_client.transport.manager import connect_manager
@@ -120,7 +121,7 @@ async def test_written_files_are_dropped_only_with_consent(user, monkeypatch, fl
     assert "warning: web has written /site/a" in await user.run(f"drain second {flag}", variables=variables)
 
 
-@pytest.fixture(params=[V0_10, V0_11])
+@pytest.fixture(params=[OLDEST, V0_11])
 async def pinned(request, user, upgraded, monkeypatch):
     """The service db runs on second, and may run only there. No engine answers, and no loop stops the task."""
     service, task = kit.running("db", SECOND)

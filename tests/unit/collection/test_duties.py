@@ -6,7 +6,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils import cluster_dutie
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import NoAnswer
 
 from swarm_agent.manager.control import levels
-from swarm_agent.model.levels import V0_10, LevelReport
+from swarm_agent.model.levels import LevelReport
 from swarm_agent.model.objects import NodeStatus, Service, Task, TaskStatus
 from swarm_agent.model.specs import ServiceSpec
 from swarm_agent.model.states import TaskState
@@ -86,7 +86,7 @@ async def test_seeded_previews_are_named_until_somebody_decides(shop, find, monk
     monkeypatch.setattr("swarm_agent.manager.previews.seeding.choose_backups", lambda *_: [])
     shop.write(1, restart="always")
     with monkeypatch.context() as before:
-        before.setattr(levels, "current", lambda _view: V0_10)
+        before.setattr(levels, "current", lambda _view: OLDEST)
         await shop("preview set shop --domain preview.test --seed shop")
         await shop("deploy --preview old --allow open:shop--old --allow untracked:key")
     await shop("deploy --preview new --allow untracked:key")

@@ -13,7 +13,6 @@ from msgspec.structs import replace
 import swarm_client
 from swarm_agent.manager.control import levels
 from swarm_agent.manager.routes.table import FEED, route_table
-from swarm_agent.model.levels import V0_10
 from swarm_agent.model.objects import Network
 from swarm_agent.model.routing.certificates import Issuers
 from swarm_agent.model.routing.password_hashes import hash_password
@@ -21,6 +20,7 @@ from swarm_agent.model.stack.previews import Preview, PreviewSetup
 from swarm_agent.router.guards import guards
 from swarm_cli.output import Output
 from swarm_client.resources.previews import PATH, SETUPS
+from swarm_client.rules.levels import OLDEST
 
 from .test_history import shop
 from .test_previews import MAIN_ROUTE, finish_removal, read_spec
@@ -63,7 +63,7 @@ def read_password(shop):
 async def deploy_before_upgrade(shop, monkeypatch):
     """Leave the set-up and the preview `old` as release 0.10 has stored them."""
     with monkeypatch.context() as before:
-        before.setattr(levels, "current", lambda _view: V0_10)
+        before.setattr(levels, "current", lambda _view: OLDEST)
         await shop(SEEDED)
         assert "swarm upgrade" in await shop("deploy --preview old --dry-run", code=1)
         before.setattr("swarm_client.deploy.checks.previews._check_protection", lambda _target: ())
@@ -169,7 +169,7 @@ async def test_an_administrator_decides_for_a_preview_that_runs(shop, ci, monkey
 
 
 async def test_nothing_new_is_stored_below_level_9(shop, monkeypatch):
-    monkeypatch.setattr(levels, "current", lambda _view: V0_10)
+    monkeypatch.setattr(levels, "current", lambda _view: OLDEST)
     await shop(f"{SEEDED} --isolated")
     await shop("deploy --preview a --allow open:shop--a")
     assert not shop.door.store.view().get(Preview, "shop--a").began_isolated

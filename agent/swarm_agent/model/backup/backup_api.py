@@ -46,13 +46,6 @@ class BackupHealth(Object, frozen=True):
     warning: str = ""  # one sentence if the last backup depends on one host, or lacks a folder
 
 
-class Unstarted(Object, frozen=True):
-    """Why a task of the volume has no container. `rejected`: its host has tried."""
-
-    reason: str = always(str)
-    rejected: bool = always(bool)
-
-
 class StartState(enum.StrEnum):
     STARTING = "starting"
     BLOCKED = "blocked"  # until a user acts, as on another volume of the task
@@ -82,7 +75,6 @@ class Backups(Object, frozen=True):
     newest: str = ""  # the id of the newest backup of the present data
     listed_at: str = ""
     copies: list[RepositoryCopy] = []
-    unstarted: Unstarted | None = None
     waits: list[TaskWait] = always(list)
     partners: list[str] = []  # the volumes that are saved together with it
     mix: str = ""  # why a task that starts now would find data of different times in them

@@ -91,7 +91,6 @@ class Backups(TypedDict, total=False):
     Newest: str
     ListedAt: str
     Copies: list[RepositoryCopy]
-    Unstarted: Unstarted
     Waits: list[TaskWait]
     Partners: list[str]
     Mix: str
@@ -1633,11 +1632,6 @@ class Ulimit(TypedDict, total=False):
     Name: str
     Hard: int
     Soft: int
-
-
-class Unstarted(TypedDict, total=False):
-    Reason: str
-    Rejected: bool
 
 
 class UpdateConfig(TypedDict, total=False):

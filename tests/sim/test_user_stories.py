@@ -464,7 +464,7 @@ def test_a_proxy_that_has_never_worked_waits_for_the_slow_start_of_a_repaired_ba
 
 
 def test_a_replacement_on_standby_that_has_become_outdated_does_not_block_a_drain():
-    killed = Deploy(hurries=True, fault=Fault(Strike.KILL, 149), flaw=Flaw.DROP_AND_PAGE)
+    killed = Deploy(hurries=True, fault=Fault(Strike.KILL, 148), flaw=Flaw.DROP_AND_PAGE)
     check(Project(migration=True, visitors=True), Deploy(), killed, Drain(host="host3"))
 
 

@@ -37,8 +37,7 @@ class Arrival(msgspec.Struct):
 
 
 class Arrivals:
-    """`known`: by their id in this engine. Older agents remove all that `arrived.json` lists after a week, so pulls
-    and builds have a file of their own."""
+    """`known`: by their id in this engine. Received images have one file, and all others another."""
 
     def __init__(self, folder: Path, engine: EngineHttp) -> None:
         self._engine = engine

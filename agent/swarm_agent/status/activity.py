@@ -1,4 +1,4 @@
-"""What a service does now, in a word. web/src/model.ts has the same rule, since it also reads older agents' rows."""
+"""What a service does now, in a word. web/src/model.ts has the same rule."""
 
 from __future__ import annotations
 

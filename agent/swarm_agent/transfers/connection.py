@@ -82,7 +82,7 @@ class TransferClient(Generic[R]):
             plain.settimeout(READ_TIMEOUT)
             plain.sendall(kind.greeting)
             if plain.recv(1) != WELCOME:
-                raise ConnectionError(f"the source host's agent is too old to share {kind.name}s")
+                raise ConnectionError(f"the source host's agent does not share {kind.name}s")
             self._socket = context.wrap_socket(plain)
         except BaseException:
             plain.close()

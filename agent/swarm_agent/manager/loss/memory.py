@@ -17,7 +17,7 @@ from .simulation import LossSimulation
 TIGHT = 0.9  # of a host's memory
 
 Measured = Mapping[str, HostUsage | str]
-"""By node id, the present usage or why it is unknown. An agent that is too old to measure has no entry."""
+"""By node id, the present usage or why it is unknown."""
 
 _REMEDY = "add memory or a host, or give the largest services a mem_reservation, so that the scheduler counts them"
 

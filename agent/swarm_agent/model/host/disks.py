@@ -49,5 +49,5 @@ def rate_shortage(node: Node) -> int:
 
 
 def disk_is_short(node: Node) -> bool:
-    """Whether the disk of the node's engine or agent is short. Agents before 0.6 never say so."""
+    """Whether the disk of the node's engine or agent is short."""
     return bool(node.description.short_disks)

@@ -40,6 +40,14 @@ class Fleet:
         }  # fmt: skip
         (self.folder / f"{name}.json").write_text(json.dumps({**host, **about}))
 
+    def install_swarmctl(self, script: str = "#!/bin/sh\n") -> dict[str, str]:
+        """Return the variables of a host on which this script is `swarmctl`."""
+        program = self.folder / "current" / "bin" / "swarmctl"
+        program.parent.mkdir(parents=True)
+        program.write_text(script)
+        program.chmod(0o755)
+        return {"swarm_agent_home": str(self.folder)}
+
     def host(self, name: str) -> dict[str, Any]:
         """Return the host's current state."""
         found: dict[str, Any] = json.loads((self.folder / f"{name}.json").read_text())

@@ -7,7 +7,7 @@ import pytest
 from tests.unit.collection.test_playbook_rules import ENTRIES, ON_A_WORKER
 
 RESET = ("playbooks/reset.yml", "-e", "swarm_reset_confirm=yes")
-SWARMCTL = '#!/bin/sh\nfor last; do :; done\n[ "$1" != snapshot ] || echo saved > "$last"\n'
+SWARMCTL = '#!/bin/sh\nfor last; do :; done\n[ "$1" != state ] || echo saved > "$last"\n'
 
 
 @pytest.fixture
@@ -15,12 +15,8 @@ def hosts(fleet, monkeypatch):
     """A manager, a worker, and a host that is not the cluster's."""
     monkeypatch.setenv("ANSIBLE_STRATEGY", "free")
     monkeypatch.setenv("ANSIBLE_INVENTORY_ANY_UNPARSED_IS_FAILED", "false")  # Ansible's default
-    program = fleet.folder / "current" / "bin" / "swarmctl"
-    program.parent.mkdir(parents=True)
-    program.write_text(SWARMCTL)
-    program.chmod(0o755)
     fleet.groups["others"] = {"ctl": {}}
-    fleet.add("m1", member=True, inventory={"swarm_agent_home": str(fleet.folder)})
+    fleet.add("m1", member=True, inventory=fleet.install_swarmctl(SWARMCTL))
     fleet.add("w1", "workers", member=True, facts={"has_router": False, "address_finding": None})
     return fleet
 

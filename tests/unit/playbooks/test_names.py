@@ -12,7 +12,7 @@ from tests.unit.playbooks.conftest import Fleet
 @pytest.fixture
 def hosts(fleet: Fleet) -> Fleet:
     """web1 is the inventory name of a host with the hostname vm-17. web2 is dead."""
-    fleet.add("manager1", member=True)
+    fleet.add("manager1", member=True, inventory=fleet.install_swarmctl())
     fleet.add("web1", "workers", member=True, hostname="vm-17")
     fleet.add("web2", "workers", member=True, hostname="vm-18", dead=True, inventory={"ansible_host": "vm-18"})
     return fleet

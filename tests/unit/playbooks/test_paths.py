@@ -27,7 +27,7 @@ def test_members_pass_without_probes_or_rules_and_the_variable_keeps_a_firewall_
 
 
 def test_the_firewalls_follow_an_added_and_a_removed_host_while_another_is_dead(fleet: Fleet) -> None:
-    fleet.add("node1", member=True, facts=UFW, summary={"address": "10.0.0.1"})
+    fleet.add("node1", member=True, facts=UFW, summary={"address": "10.0.0.1"}, inventory=fleet.install_swarmctl())
     fleet.add("node2", "workers", member=True, dead=True, summary={"address": "10.0.0.2"})
     fleet.add("node3", "workers", facts=UFW, summary={"address": "10.0.0.3"})
     done = fleet.play("playbooks/add_nodes.yml")

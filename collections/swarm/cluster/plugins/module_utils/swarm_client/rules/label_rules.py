@@ -41,8 +41,6 @@ class Place(enum.Enum):
     HOST = "the agent's own things on a host"
 
 
-
-
 class Label(NamedTuple):
     """One row of the table. A name has a row for each of its places."""
 
@@ -50,7 +48,6 @@ class Label(NamedTuple):
     place: Place
     level: int = levels.OLDEST  # the cluster's feature level from which it may be set
     is_internal: bool = False  # the programs set it
-
 
 
 class Verdict(NamedTuple):

@@ -88,7 +88,9 @@ _ROWS = (
     *_make_internal_rows(Place.SERVICE, "swarm.run.of", "swarm.run.stack", "swarm.run.detached"),
     *_make_internal_rows(Place.SERVICE, "swarm.volumes.beside"),
     *_make_internal_rows(Place.SERVICE, "swarm.deploy.owners", "swarm.deploy.awaited"),
-    *_make_internal_rows(Place.SERVICE, "swarm.deploy.reversible", "swarm.deploy.until_success", level=levels.SAFE_DEFAULTS),
+    *_make_internal_rows(
+        Place.SERVICE, "swarm.deploy.reversible", "swarm.deploy.until_success", level=levels.SAFE_DEFAULTS
+    ),
     *_make_internal_rows(Place.MOUNT, "swarm.volumes.folder", "swarm.volumes.path", "swarm.volumes.owner"),
     *_make_internal_rows(Place.MOUNT, "swarm.volumes.files", "swarm.volumes.files.order"),
     *_make_internal_rows(Place.CONTAINER, "swarm.agent.dns"),

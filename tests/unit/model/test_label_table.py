@@ -36,8 +36,6 @@ def test_the_table_has_exactly_the_labels_of_each_parser(place, prefix, parsed):
     assert {name for name in listed if "NAME" not in name} == set(parsed)
 
 
-
-
 def test_each_label_that_a_parser_reads_has_a_row() -> None:
     parsed = [*extensions.READERS, *backup_labels.FIELDS, *routes.SERVICE_LABELS]
     assert [name for name in parsed if TABLE.find(name, Place.SERVICE) is None] == []

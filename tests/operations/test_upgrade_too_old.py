@@ -122,5 +122,5 @@ def test_the_cluster_is_removed_and_restored_and_its_worker_is_upgraded(site: Si
     assert read_version(first) != read_version(second)
     Checkout().play(site.write_inventory("host2"), "site.yml")
     assert read_version(first) == read_version(second)
-    eventually(lambda: first.docker("node inspect --format {{.Status.State}}", node_id).out == "ready", 120)
+    eventually(lambda: first.docker(f"node inspect --format {{{{.Status.State}}}} {node_id}").out == "ready", 120)
     eventually(lambda: read_level(second) == levels.CURRENT)

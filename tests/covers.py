@@ -134,6 +134,7 @@ ROWS = (
     ("S/cluster/ui.py", "page_gateway"),
     ("S/cluster/notify.py S/cluster/losses.py L/operations/diagnosis.py", "lost_host"),
     ("S/cluster/cluster.py", "last_night one_command"),
+    ("S/cluster/state.py", "one_command"),
     ("S/hosts/remembered.py", "joining_ports"),
     ("S/hosts/commands.py", "joining_ports lost_quorum lost_cluster"),
     ("S/cluster/limits.py S/ssh_addresses.py L/rules/ssh_settings.py", "ssh_ways"),

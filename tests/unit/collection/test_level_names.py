@@ -12,7 +12,7 @@ from swarm_client.rules import levels
 ROOT = Path(__file__).parents[3]
 FOLDERS = ("client/swarm_cli", "collections/swarm/cluster/plugins")
 FEATURES = {name: level for name, level in vars(levels).items() if name.isupper() and name != "RELEASES"}
-LEVEL = re.compile(r"""(^|[._"'])(level|LEVEL)(_with_zone|_OF_\w+)?($|["']\]$|\()|\[.(Cluster|Agent).\]$""")
+LEVEL = re.compile(r"""(^|[._"'])(level|LEVEL)(_OF_\w+)?($|["']\]$|\()|\[.(Cluster|Agent).\]$""")
 CALLS = ("require_release", "Label", "_make_rows", "_make_internal_rows")
 
 
@@ -38,8 +38,9 @@ def list_numbered_levels(source):
 
 def test_the_table_has_the_agents_levels():
     releases = {level: name[1:].replace("_", ".") for name, level in vars(agent).items() if name.startswith("V0_")}
-    assert releases == levels.RELEASES and max(releases) == agent.CURRENT
-    assert set(FEATURES.values()) <= releases.keys()
+    assert releases == {level: release for level, release in levels.RELEASES.items() if level > levels.OLDEST}
+    assert max(levels.RELEASES) == agent.CURRENT
+    assert set(FEATURES.values()) <= {levels.OLDEST, *releases}
 
 
 @pytest.mark.parametrize(

@@ -77,7 +77,7 @@ async def test_removing_the_schedule_runs_the_job_only_by_force(force: int, runs
 @pytest.mark.parametrize(
     ("labels", "mode", "words"),
     [
-        ({"swarm.job.cron": "61 * * * *"}, {"ReplicatedJob": {}}, r"swarm\.job\.cron: '61'.* minute"),
+        ({"swarm.job.cron": "61 * * * *"}, {"ReplicatedJob": {}}, r"swarm\.job\.cron: '61 .*bad minute"),
         (DAILY, {"Replicated": {}}, r"swarm\.job\.cron: .*replicated-job"),
         ({"swarm.task.gpus": "some"}, {"Replicated": {}}, r"swarm\.task\.gpus: 'some'"),
     ],

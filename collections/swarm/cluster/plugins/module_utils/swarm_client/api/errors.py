@@ -22,7 +22,6 @@ class Kind:
     TIMEOUT = "timeout"  # the client has stopped waiting
     NO_CLUSTER = "no-cluster"
     WORKER = "worker"
-    ALREADY_MEMBER = "already-member"
     NODE_UNAVAILABLE = "node-unavailable"
     SILENT_ENGINE = "silent-engine"  # the answer depends on an engine that has given none
     NO_TASK = "no-task"
@@ -40,7 +39,6 @@ _KINDS_BY_WORDS = (
     (Kind.LEADER_LOST, (500, 503), "^raft: (leadership|this member|no elected)|^connection error: |^context deadline"),
     (Kind.NO_CLUSTER, (503,), 'Use "docker swarm init" or "docker swarm join"'),
     (Kind.WORKER, (503,), "not a swarm manager"),
-    (Kind.ALREADY_MEMBER, (503,), "already part of a swarm"),
     (Kind.NODE_UNAVAILABLE, (500, 503), r"^node \S+ is not available$"),
     (Kind.NO_TASK, (404,), "no task|No such container"),
     (Kind.NODE_UNAVAILABLE, (404,), r"^the container of task \S+ cannot be inspected"),  # 404 is for `docker inspect`

@@ -1,7 +1,7 @@
 ---
 # The check runs once for all hosts, because Ansible reads variables much faster than it runs tasks.
 - name: Check the variables
-  when: swarm_checked is not defined
+  when: swarm_checked is not defined or swarm_unprefixed | length > 0  # a later play may have variables of its own
   run_once: true
   block:
     - name: Check the types and keys of the variables

@@ -1,6 +1,10 @@
 ---
-swarm_findings: >-
-  {{ ansible_play_batch | swarm.cluster.variable_findings(hostvars, swarm_variables, q('ansible.builtin.varnames', '.')) }}
+swarm_findings: "{{ ansible_play_batch | swarm.cluster.variable_findings(hostvars, swarm_variables, swarm_unprefixed) }}"
+
+# The names in scope that may be former names of our variables, and the one value that tells.
+swarm_unprefixed: >-
+  {{ {}.fromkeys(q('ansible.builtin.varnames', '^(' ~ swarm_variables | map('replace', 'swarm_', '', 1) | join('|') ~ ')$'))
+     | combine({'availability': availability} if availability is defined else {}) }}
 
 # The node for drain.yml and remove_node.yml. The inventory plugin sets swarm_node too, to a dictionary.
 swarm_named_node: "{{ ('' if swarm_node is mapping else swarm_node) | string }}"

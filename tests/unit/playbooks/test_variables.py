@@ -62,6 +62,21 @@ def test_a_former_name_among_the_variables_of_an_import_ends_the_run(fleet: Flee
     assert not fleet.list_modules()
 
 
+ACTIVATION = {"import_playbook": "playbooks/drain.yml", "vars": {"swarm_node": "node1", "swarm_availability": "active"}}
+
+
+@pytest.mark.parametrize("earlier", [[], [ACTIVATION]])
+@pytest.mark.parametrize("inventory", [{}, {"availability": "high"}])
+def test_the_former_availability_of_an_import_drains_no_node(fleet: Fleet, earlier: list, inventory: dict) -> None:
+    for host in ("node1", "node2"):
+        fleet.add(host, member=True, inventory=inventory)
+    drain = {"import_playbook": "playbooks/drain.yml", "vars": {"swarm_node": "node2", "availability": "active"}}
+    (fleet.folder / "project" / "own.yml").write_text(json.dumps([*earlier, drain]))
+    done = fleet.play("own.yml")
+    assert done.code != 0 and "availability is now swarm_availability" in done.text, done.text
+    assert "drain" not in [call["arguments"].get("availability") for call in fleet.calls("swarm_node")]
+
+
 def test_a_node_can_be_named_with_an_inventory_of_the_plugin(fleet: Fleet) -> None:
     for host in ("node1", "node2"):
         fleet.add(host, member=True, inventory={"swarm_node": {"id": f"id-{host}", "hostname": host}})

@@ -22,10 +22,8 @@ DOCUMENTATION:
       type: dict
       required: true
     in_scope:
-      description: The names of all variables that the task sees on the first host, including those of the play.
-      type: list
-      elements: str
-      default: []
+      description: The variables without the prefix that the task sees on the first host, including those of the play.
+      type: dict
 EXAMPLES: |
   findings: "{{ ansible_play_hosts | swarm.cluster.variable_findings(hostvars, swarm_variables) }}"
 

@@ -9,7 +9,7 @@ Reading a host's variables is much faster than running a task on the host.
 from __future__ import annotations
 
 import os
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from difflib import get_close_matches
 from typing import Any
 
@@ -121,11 +121,12 @@ def misspellings(names, table):
 
 
 def find_former_names(
-    hosts: Sequence[str], hostvars: Mapping[str, Any], table: Mapping[str, Any], in_scope: Collection[str]
+    hosts: Sequence[str], hostvars: Mapping[str, Any], table: Mapping[str, Any], in_scope: Mapping[str, Any]
 ) -> Iterator[tuple[str, str]]:
     """Yield (host, sentence) for each former name that a host of the run or the cluster has without the new one.
 
-    `in_scope` has the names that the task sees on the first host. They include the play's, which `hostvars` lacks.
+    `in_scope` has the variables that the task sees on the first host, including the play's, which `hostvars` lacks.
+    Only the value of `availability` counts.
     """
     first = hostvars[hosts[0]]
     of_play = {name for name in FORMER_NAMES if name in in_scope and name not in first}
@@ -137,15 +138,17 @@ def find_former_names(
             new = PREFIX + old
             if old not in given or new in given:
                 continue
-            if old == "availability" and value(variables, old) not in table[new]["choices"]:
-                continue  # a common word, so only its value tells that it is ours
+            if old == "availability":  # a common word, so only its value tells that it is ours
+                values = value(variables, old), in_scope.get(old)
+                if not any(found in table[new]["choices"] for found in values):
+                    continue
             yield (
                 host,
                 f"{old} is now {new}: rename it, or if it belongs to another role, also set {new} in the inventory",
             )
 
 
-def variable_findings(hosts, hostvars, table, in_scope=()):
+def variable_findings(hosts, hostvars, table, in_scope=None):
     """Validate these hosts' variables. Returns sentences in "problems" and "misspelt"."""
     problems, names = {}, set()
     for host in hosts:
@@ -153,7 +156,8 @@ def variable_findings(hosts, hostvars, table, in_scope=()):
         names.update(variables)
         for problem in host_problems(variables, table):
             problems.setdefault(problem, []).append(host)
-    for host, problem in (*address_problems(hosts, hostvars), *find_former_names(hosts, hostvars, table, in_scope)):
+    former_names = find_former_names(hosts, hostvars, table, in_scope or {})
+    for host, problem in (*address_problems(hosts, hostvars), *former_names):
         problems.setdefault(problem, []).append(host)
     unset = [name for name in PROTECTIONS if name in table and name not in names]
     lost_protections = misspellings(names - table.keys(), unset)

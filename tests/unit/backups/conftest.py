@@ -95,3 +95,10 @@ async def bench():
     bench = await new_bench()
     yield bench
     await bench.store.close()
+
+
+@pytest.fixture
+def no_grace(monkeypatch):
+    """Let backups expire by the present rules alone, also manual ones and after a lower `keep`."""
+    monkeypatch.setattr("swarm_agent.manager.backups.former_keep.GRACE_DAYS", 0)
+    monkeypatch.setattr("swarm_agent.backups.retention.GRACE_DAYS", 0)

@@ -66,6 +66,7 @@ def test_keys_are_called_protected_only_if_an_old_version_survives_them(make_buc
     assert rights.append_only == (statements is APPEND_ONLY)
 
 
+@pytest.mark.usefixtures("no_grace")
 async def test_copies_and_their_retention_work_with_the_policy_of_the_manual(site, bench, make_bucket):
     await site.back_up("one")
     assert "is protected" in await site.set(*make_bucket("other", LIMITED))

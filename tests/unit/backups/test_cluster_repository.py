@@ -65,6 +65,7 @@ def assert_safe(cluster, snapshot):
 
 
 @pytest.mark.parametrize("cluster", ["bookworm", "trixie"], indirect=True)
+@pytest.mark.usefixtures("no_grace")
 async def test_backups_follow_moves_and_expire_on_both_hosts(cluster):
     assert_safe(cluster, await cluster.back_up("one"))
     _, peer, third = cluster.roles()
@@ -94,6 +95,7 @@ async def test_a_recovery_leaves_two_copies(cluster, bench, onto):
 
 
 @pytest.mark.parametrize("cluster", ["bookworm", "trixie"], indirect=True)
+@pytest.mark.usefixtures("no_grace")
 async def test_a_peer_may_reboot_and_is_replaced_if_it_stays_away(cluster, bench):
     first = await cluster.back_up("one")
     owner, peer, third = cluster.roles()
@@ -359,6 +361,7 @@ async def test_the_state_is_saved_on_schedule_and_read_from_a_worker(cluster, be
     assert newest.series == first.series and newest.order > first.order
 
 
+@pytest.mark.usefixtures("no_grace")
 async def test_a_backup_of_a_host_whose_clock_was_ahead_displaces_no_later_one(cluster, bench, monkeypatch):
     with monkeypatch.context() as wrong:
         wrong.setattr("swarm_agent.model.times.now", lambda: "2099-01-01T00:00:00.000000000Z")
@@ -370,6 +373,7 @@ async def test_a_backup_of_a_host_whose_clock_was_ahead_displaces_no_later_one(c
     assert [it.id for it in bench.state().snapshots] == [third.id, second.id]
 
 
+@pytest.mark.usefixtures("no_grace")
 async def test_the_other_hosts_keep_a_complete_set_although_one_volume_is_not_copied(cluster, bench, monkeypatch):
     await bench.call("DELETE", "/services/app")
     await bench.service("db", "wal", repository="cluster", keep="1", schedule="@daily")

@@ -101,6 +101,7 @@ def numbers(bench, name="db"):
 
 
 @pytest.mark.parametrize("site", ["bookworm", "trixie"], indirect=True)
+@pytest.mark.usefixtures("no_grace")
 async def test_one_command_keeps_state_and_volumes_in_step_on_s3(site, bench, bucket, tmp_path):
     address, first = f"{bucket}/{tmp_path.name}", await site.back_up("one")
     with pytest.raises(ClientError, match=r"does not accept the keys.*nothing was changed"):
@@ -130,6 +131,7 @@ async def test_one_command_keeps_state_and_volumes_in_step_on_s3(site, bench, bu
         repository_names.unknown(address, s3.KEYS.replace(s3.SECRET_KEY, "mistyped").encode(), set())
 
 
+@pytest.mark.usefixtures("no_grace")
 async def test_a_restored_cluster_reads_the_copy_and_expires_nothing_of_the_former_one(site, bench, server, tmp_path):
     await site.back_up("rows")
     await site.set(*server)
@@ -213,6 +215,7 @@ async def test_losses_on_the_server_are_mended_or_named(site, bench, server, tmp
     assert (numbers(bench), site.problem()) == ([1], "")
 
 
+@pytest.mark.usefixtures("no_grace")
 async def test_a_drained_manager_copies_for_the_workers_and_from_another_repository(site, bench, server, tmp_path):
     manager = bench.store.view().get(Node, "host3")
     await bench.change(Node, "host3", spec=replace(manager.spec, availability="drain"))

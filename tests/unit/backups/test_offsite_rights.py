@@ -128,6 +128,7 @@ async def test_sftp_names_the_port_to_scan_and_is_not_called_protected(site, tmp
 
 
 @pytest.mark.parametrize("site", ["bookworm", "trixie"], indirect=True)
+@pytest.mark.usefixtures("no_grace")
 async def test_a_restore_works_after_the_keys_have_destroyed_all_they_can(site, bench, server, tmp_path):
     bucket = Bucket(server, LIMITED)
     server.run_client("ilm", "import", bucket.alias, document=LIFECYCLE)

@@ -86,6 +86,7 @@ async def test_a_silent_host_is_named_instead_of_advice_to_start_empty(cluster, 
     assert restored_text(cluster) == "rows"
 
 
+@pytest.mark.usefixtures("no_grace")
 async def test_no_new_backup_expires_the_one_that_was_recovered(cluster, bench):
     await label(bench, keep="1")
     source = await cluster.back_up("one")
@@ -96,6 +97,7 @@ async def test_no_new_backup_expires_the_one_that_was_recovered(cluster, bench):
     assert bench.state().snapshots == [last, source]
 
 
+@pytest.mark.usefixtures("no_grace")
 async def test_after_all_hosts_are_lost_the_off_site_copy_serves_and_keeps_that_backup(site, server, bench):
     await site.back_up("old")
     await site.set(*server)

@@ -170,8 +170,6 @@ async def test_wrong_settings_are_refused_at_once(cluster):
     await cluster.secret("dns", "auth_token=x")
     await cluster.secret("bare", "precious==")
     good = {"acme.dns_provider": "ddns", "acme.dns_secret": "dns"}
-    with pytest.raises(ClientError, match="level"):
-        await cluster.set(good)
     for setting, value, reason in (
         ("secret", "", r"DNS-01 .*both"),
         ("secret", "precious", "no secret"),

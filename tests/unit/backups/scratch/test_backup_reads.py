@@ -26,6 +26,7 @@ from swarm_agent.backups.restic import Restic
 from swarm_agent.backups.scratch.reads import HostReads
 from swarm_agent.backups.scratch.starts import ProofTools
 from swarm_agent.model.backup.backup_messages import Access
+from swarm_agent.model.levels import CURRENT, LevelReport
 from swarm_agent.model.objects import ManagerStatus, Node
 from swarm_agent.system.engine import connect
 from swarm_agent.worker.files import FileStore
@@ -52,6 +53,7 @@ class ReadingNode:
     """What the front door needs of a node. No container runs here."""
 
     faults, is_manager, local_state = (), True, "active"
+    introspection = SimpleNamespace(level=lambda: LevelReport(CURRENT, CURRENT))
 
     def __init__(self, site, host):
         self.site, self.node_id, self.data_of, self.volumes, self.workload = site, host.name, host.data_of, self, self

@@ -27,12 +27,14 @@ from swarm_cli.table import TextTable
 from swarm_cli.verbs import Commands, add_group, add_json, add_verb
 from swarm_client.api import polling, schema
 from swarm_client.api.client import Client
+from swarm_client.api.levels import read_feature_level
 from swarm_client.api.schema import Backups
 from swarm_client.resources import volume_changes
 from swarm_client.resources.cluster import read_labels, set_labels
 from swarm_client.resources.kills import KillWatch
 from swarm_client.resources.volume_changes import await_arrival, await_group
 from swarm_client.resources.volumes import PATH, make_volume_path
+from swarm_client.rules import levels
 from swarm_client.rules.words import format_size, format_stamp
 
 from . import backup, backup_files, transfer, verify, volume_safety
@@ -265,5 +267,6 @@ def settings(client: Client, console: Console, default: str | None, keep_old: st
         if value is not None:
             set_labels(client, {label: value})
     labels = read_labels(client)
-    console.print(f"default: {labels.get(LABEL, MANAGED)}")
+    unset = MANAGED if read_feature_level(client) >= levels.SAFE_DEFAULTS else LOCAL
+    console.print(f"default: {labels.get(LABEL, unset)}")
     console.print(f"keep-old: {labels.get(KEEP_OLD, '7d')}")

@@ -96,6 +96,7 @@ def test_swarm_info_tells_the_level_although_no_agent_answers(tmp_path, monkeypa
 def test_an_old_cluster_must_upgrade_through_0_10(hosts):
     refusal = level_refusal(dict(enumerate(hosts)), SOURCES)
     assert "0.10.0" in refusal and "69552c70" in refusal and "0.3" not in refusal
+    assert ("--limit managers" in refusal) == (hosts[0] == manager(0))
 
 
 @pytest.mark.parametrize(

@@ -74,7 +74,8 @@ class Schedule:
         try:
             read = CronSim(" ".join(words), _EPOCH)
         except CronSimError as error:
-            raise ValueError(f"{text!r} is not a schedule: {str(error).lower()} (the fields are {_FIELDS})") from None
+            rules = f"the fields are {_FIELDS}; a range must ascend, and a day must exist in one of the months"
+            raise ValueError(f"{text!r} is not a schedule: {str(error).lower()} ({rules})") from None
         wildcard = words[0].startswith("*") or words[1].startswith("*")
         minutes, hours, months = map(frozenset, (read.minutes, read.hours, read.months))
         found = cls(minutes, hours, months, read.match_day, zone, wildcard)

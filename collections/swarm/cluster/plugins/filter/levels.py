@@ -15,6 +15,8 @@ from ansible.errors import AnsibleFilterError
 from ..module_utils import feature_level
 from ..module_utils.swarm_client.rules.levels import OLDEST, describe_too_old
 
+IF_LOST = "If its managers are lost, run site.yml with `--limit managers --skip-tags cluster`, and then restore.yml."
+
 
 def level_refusal(facts: Mapping[str, Mapping[str, Any]], agent: str = "") -> str:
     """Why these hosts may not get this agent; "" if they may. Without an agent, only the cluster is checked."""
@@ -24,9 +26,8 @@ def level_refusal(facts: Mapping[str, Mapping[str, Any]], agent: str = "") -> st
     cluster = max((host["feature_level"] for host in managers or members), default=0)
     if 0 < cluster < OLDEST:
         reason = describe_too_old(0 if cluster == feature_level.UNNUMBERED else cluster)
-        return (
-            f"The run stops, because {reason}. Nodes that are down count too: upgrade or remove them with that release."
-        )
+        advice = "Nodes that are down count too: upgrade or remove them with that release." if managers else IF_LOST
+        return f"The run stops, because {reason}. {advice}"
     if not agent:
         return ""
     highest = max((host["feature_level"] for host in members), default=0)

@@ -187,3 +187,9 @@ async def test_an_invalid_schedule_is_rejected_and_a_valid_one_is_explained(led:
     printed = await ctl(led, "explain", "night")
     assert "(UTC): next run 20" in printed and "-01-01T03:00:00" in printed and "last run none yet" in printed
     assert not led.store.view().all(Task)
+
+
+@pytest.mark.parametrize(("level", "default"), [(8, "local"), (9, "managed")])
+async def test_the_default_for_volumes_follows_the_level(led: Door, level: int, default: str, monkeypatch) -> None:
+    monkeypatch.setattr("swarm_cli.cluster.volume.read_feature_level", lambda _client: level)
+    assert f"default: {default}" in await ctl(led, "volume", "settings")

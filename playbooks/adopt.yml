@@ -93,7 +93,7 @@
     - name: Check that everything is imported
       ansible.builtin.assert:
         that: adopt_plan.complete
-        fail_msg: "{{ ['The import is incomplete. Correct this, and run it again:'] + adopt_plan.skipped | default([], true) + adopt_plan.conflicts }}"
+        fail_msg: "{{ ['The import is incomplete. Correct this, and run it again:'] + adopt_plan.left_out + adopt_plan.conflicts }}"
         quiet: true
       when: swarm_adopt_apply | bool
 

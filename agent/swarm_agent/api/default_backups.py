@@ -67,7 +67,7 @@ def _read_setting(view: Reader) -> DefaultBackups:
 
 
 def _turn_on(tx: Tx, request: DefaultBackupsRequest) -> DefaultBackupsReport:
-    """Raises BadRequest, Conflict and FailedPrecondition."""
+    """Raises BadRequest and Conflict."""
     before = _read_setting(tx)
     setting = replace(before, is_on=True, keep=request.keep or before.keep, zone=request.zone or before.zone)
     timed = default_plans.complete_labels(replace(before, password_secret="-", zone=setting.zone), {}, "")

@@ -203,7 +203,7 @@ def find_running(view: Reader, id_: str) -> Deployment:
 
 
 def note_backup(tx: Tx, id_: str, request: DeploymentBackup) -> Deployment:
-    """Enter a backup that runs or has just ended. Raises NotFound, Conflict, FailedPrecondition."""
+    """Enter a backup that runs or has just ended. Raises NotFound, Conflict."""
     entry, volume = find_running(tx, id_), records.find_volume(tx, request.volume)
     state = tx.get(BackupState, volume.id) or BackupState()
     stored = next((it for it in state.snapshots if it.job == request.job), None)

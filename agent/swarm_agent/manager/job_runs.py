@@ -31,7 +31,7 @@ from .orchestrator.tasks import age_order, iteration_of
 
 
 def find_job(view: Reader, term: str) -> Service:
-    """Raises NotFound, BadRequest, FailedPrecondition."""
+    """Raises NotFound, BadRequest."""
     service = find(view, Service, term)
     if service.job_status is None or is_run(service):
         raise BadRequest(f"service {service.spec.name} is not a job; a job has the mode replicated-job or global-job")

@@ -16,7 +16,7 @@ from .feeds import Feed
 
 
 def order_purge(tx: Tx, stack: str, rng: random.Random, *, forgotten: bool = False) -> None:
-    """Store a new purge of a stack's logs. Raises FailedPrecondition."""
+    """Store a new purge of a stack's logs."""
     if earlier := tx.get(LogPurge, stack):
         tx.update(replace(earlier, token=new_id(rng), forgotten=forgotten))
         return

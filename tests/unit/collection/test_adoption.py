@@ -53,7 +53,7 @@ async def test_another_cluster_imports_the_export(swarm: Door, module: Module, t
 
         plan = await take(check=True)
         assert plan["actions"] == ["created network back", "created config ini", "created service web"]
-        unknown, skipped = plan["skipped"]
+        unknown, skipped = plan["left_out"]
         assert "import-secret:key" in unknown and not plan["complete"]
         assert "service db" in skipped and "secret key" in skipped
         assert "  created service web" in adoption_text(plan)
@@ -76,7 +76,7 @@ async def test_another_cluster_imports_the_export(swarm: Door, module: Module, t
         export["services"][1]["TaskTemplate"]["ContainerSpec"]["Image"] = "web:2"
         [conflict] = (await take())["conflicts"]
         assert "service web" in conflict
-        [skipped] = (await take(services=["gone"]))["skipped"]
+        [skipped] = (await take(services=["gone"]))["left_out"]
         assert "no service gone" in skipped
 
 

@@ -27,7 +27,7 @@ def valid(view: Reader, now: int) -> list[PageToken]:
 
 
 def create(tx: Tx, token: PageToken) -> None:
-    """Add a token and drop expired ones. Raises BadRequest, Conflict, FailedPrecondition."""
+    """Add a token and drop expired ones. Raises BadRequest, Conflict."""
     now = times.parse_rfc3339(tx.now)
     if not _NAME.fullmatch(token.name):
         raise BadRequest(f"{token.name!r} is not a valid token name; use up to 64 letters, digits and _ . @ -")

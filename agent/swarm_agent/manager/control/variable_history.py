@@ -109,7 +109,7 @@ def expire_removed_stacks(tx: Tx, spared_stack: str) -> None:
 
 
 def purge_values(tx: Tx, stack: str, names: Collection[str]) -> None:
-    """Delete the earlier values of these variables. Who changed them and when stays. Raises FailedPrecondition."""
+    """Delete the earlier values of these variables. Who changed them and when stays."""
     for record in list_records(tx, stack):
         if record.name in names and record.data is not None:
             tx.update(replace(record, data=None, files=[], purged=True))

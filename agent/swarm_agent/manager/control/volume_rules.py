@@ -68,8 +68,7 @@ def _with_kept_folders(old: ServiceSpec, new: ServiceSpec) -> ServiceSpec:
 
 @concerning("Labels")
 def check_service(view: Reader, spec: ServiceSpec) -> None:
-    """Raise InvalidArgument if the service's volumes cannot have one owner and one writer, and FailedPrecondition
-    below the feature level."""
+    """Raise InvalidArgument if the service's volumes cannot have one owner and one writer."""
     value = spec.labels.get(LABEL, LOCAL)
     if value not in (MANAGED, SHARED, LOCAL):
         raise InvalidArgument(f"label {LABEL}: {value!r} is not one of {MANAGED}, {SHARED}, {LOCAL}")

@@ -91,7 +91,7 @@ class SiteChecks(SingleLoop):
                 await self._store.update(partial(_end_check, id_=entry.id))
 
     async def ask(self, store: Store, id_: str, question: SiteQuestion) -> SiteResult:
-        """Answer one poll. `store` has the caller's rights. Raises NotFound, Conflict, FailedPrecondition."""
+        """Answer one poll. `store` has the caller's rights. Raises NotFound, Conflict."""
         entry = history.find_running(await store.read(), id_)
         if question.phase is SitePhase.BEFORE and entry.baseline is not None:
             return _PASSED

@@ -112,7 +112,7 @@ def adoption_text(plan):
     """A result of swarm_import in check mode, as readable lines."""
     parts = (
         ("Planned (apply with -e swarm_adopt_apply=true):", plan.get("actions")),
-        ("Skipped:", plan.get("skipped")),
+        ("Skipped:", plan.get("left_out")),
         ("Conflicts, left unchanged:", plan.get("conflicts")),
     )
     lines = [line for title, entries in parts if entries for line in (title, *(f"  {entry}" for entry in entries))]

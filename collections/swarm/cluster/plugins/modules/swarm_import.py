@@ -16,7 +16,7 @@ description:
   - Existing objects are not changed. Those that differ from the export are listed in RV(conflicts).
   - Nodes get the labels of their predecessors. A volume becomes a managed volume on the host where its task last ran.
     Jobs, and services whose tasks have ended, are created without tasks.
-  - A service is skipped if it needs a secret whose value is missing, or a consent that O(allow) lacks. RV(skipped)
+  - A service is skipped if it needs a secret whose value is missing, or a consent that O(allow) lacks. RV(left_out)
     gives the reason. The module imports the rest and does not fail, so test RV(complete).
 version_added: 0.2.0
 extends_documentation_fragment:
@@ -99,10 +99,16 @@ actions:
   returned: always
   sample: [created network back, created service web]
 skipped:
+  description: The same as RV(left_out). Newer versions of ansible-core turn this name into a boolean.
+  type: list
+  elements: str
+  returned: always
+left_out:
   description: Objects that were not imported and what they are missing, and given names that the export lacks.
   type: list
   elements: str
   returned: always
+  version_added: 0.11.0
   sample: ["service db lacks secret db_password: set its value in secrets"]
 conflicts:
   description: Existing objects that differ from the export and were not changed.
@@ -111,7 +117,7 @@ conflicts:
   returned: always
   sample: ["service web already exists and differs"]
 complete:
-  description: Whether RV(skipped) and RV(conflicts) are both empty.
+  description: Whether RV(left_out) and RV(conflicts) are both empty.
   type: bool
   returned: success
   version_added: 0.9.0
@@ -216,6 +222,7 @@ class Import(Declaration):
         """Return the skipped objects, the conflicts and the findings."""
         return {
             "skipped": self.skipped,
+            "left_out": self.skipped,
             "conflicts": self.conflicts,
             "complete": not (self.skipped or self.conflicts),
             "findings": [finding.to_dict() for finding in self.findings],

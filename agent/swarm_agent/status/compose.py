@@ -251,5 +251,9 @@ def _escape_dollars(value: Any) -> Any:
 class _Dumper(yaml.SafeDumper):
     """Quotes ambiguous text."""
 
+    def represent_scalar(self, tag: str, value: Any, style: str | None = None) -> yaml.ScalarNode:
+        """The web page knows a hidden value by its double quotes."""
+        return super().represent_scalar(tag, value, '"' if value == HIDDEN else style)
+
 
 _Dumper.add_implicit_resolver("!ambiguous", _AMBIGUOUS, None)

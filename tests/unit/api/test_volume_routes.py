@@ -83,7 +83,7 @@ async def test_the_settings_give_new_services_the_label_except_on_nfs(cluster):
     remote = service("remote", "share")
     [mount] = remote["TaskTemplate"]["ContainerSpec"]["Mounts"]
     mount["VolumeOptions"] = {"DriverConfig": {"Name": "local", "Options": {"type": "nfs", "device": ":/share"}}}
-    assert await settings() == ["default: managed", "keep-old: 7d"]
+    assert await settings() == ["default: local", "keep-old: 7d"]  # below level 9
     assert await settings("--default managed --keep-old 2d") == ["default: managed", "keep-old: 2d"]
     assert (await label_of(service("one", "first")), await label_of(remote)) == ("managed", None)
     with pytest.raises(ClientError, match=r"keep_old: .*soon"):

@@ -37,7 +37,7 @@ class Arrival(msgspec.Struct):
 
 
 class Arrivals:
-    """`known`: by their id in this engine. Received images have one file, and all others another."""
+    """`known`: by their id in this engine. `arrived.json` lists received images, and `brought.json` the others."""
 
     def __init__(self, folder: Path, engine: EngineHttp) -> None:
         self._engine = engine

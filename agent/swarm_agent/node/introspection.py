@@ -61,7 +61,8 @@ class Introspection:
         membership, view = self._membership(), self._view()
         if view is None:
             saved = membership.state.level if membership is not None else 0
-            return LevelReport(CURRENT, saved if saved >= OLDEST else 0)  # a restore may have raised a lower one
+            # A lower level counts as unknown, because a restore may have raised the cluster's level since.
+            return LevelReport(CURRENT, saved if saved >= OLDEST else 0)
         return LevelReport(CURRENT, levels.read_stored(view), levels.of_nodes(view))
 
     async def quorum(self, error: str, kind: str = "", *, survey: bool) -> QuorumReport:

@@ -1,7 +1,7 @@
 ---
 swarm_findings: "{{ ansible_play_batch | swarm.cluster.variable_findings(hostvars, swarm_variables, swarm_unprefixed) }}"
 
-# The names in scope that may be former names of our variables, and the one value that tells.
+# The names in scope that may be former names of our variables. Only `availability` has its value, which the check needs.
 swarm_unprefixed: >-
   {{ {}.fromkeys(q('ansible.builtin.varnames', '^(' ~ swarm_variables | map('replace', 'swarm_', '', 1) | join('|') ~ ')$'))
      | combine({'availability': availability} if availability is defined else {}) }}

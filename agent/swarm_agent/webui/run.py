@@ -28,8 +28,11 @@ ITSELF = User("the web page", Role.VIEW)
 RELOAD = 3600.0  # seconds between reloads of the certificate file, which other programs renew
 
 
-async def serve_one_person(socket: Path, port: int, *, view: bool, say: Say, browse: bool = False) -> None:
-    """Serve the page on 127.0.0.1 for the current user, until Ctrl-C. Raises OSError when the port is taken."""
+async def serve_one_person(
+    socket: Path, port: int, *, view: bool, say: Say, browse: bool = False, manager: str = ""
+) -> None:
+    """Serve the page on 127.0.0.1 for the current user, until Ctrl-C. `manager`: the host to which the socket leads, if
+    it is another one. Raises OSError when the port is taken."""
     name = os.environ.get("SUDO_USER") or getpass.getuser()
     listener = sockets.create_server(("127.0.0.1", port))
     address = f"http://127.0.0.1:{listener.getsockname()[1]}/?token="
@@ -42,10 +45,10 @@ async def serve_one_person(socket: Path, port: int, *, view: bool, say: Say, bro
     invite(sign_in.invitation)
     if browse:
         threading.Thread(target=webbrowser.open, args=(address + sign_in.invitation,), daemon=True).start()
-    await _serve(Gateway(Upstream(socket), sign_in), listener, None)
+    await _serve(Gateway(Upstream(socket, manager), sign_in), listener, None)
 
 
-async def serve_all(socket: Path, listen: str, files: tuple[Path, Path] | None, *, say: Say) -> None:
+async def serve_all(socket: Path, listen: str, files: tuple[Path, Path] | None, *, say: Say, manager: str = "") -> None:
     """Serve the page with TLS for everybody with a token, until stopped. `listen`: [ADDRESS]:PORT; `files`: certificate
     and key, or None to use this host's. Raises OSError and ValueError."""
     address, _, port = listen.rpartition(":")
@@ -60,7 +63,7 @@ async def serve_all(socket: Path, listen: str, files: tuple[Path, Path] | None, 
     say(f"The page is at https://{address or sockets.gethostname()}:{port}/ (tokens: swarm ui token create)")
     if (cert, key) not in (files, certificate.OPERATORS):
         say(f"Its certificate is self-signed: SHA-256 {certificate.fingerprint(cert)}")
-    upstream = Upstream(socket)
+    upstream = Upstream(socket, manager)
     sign_in = ClusterTokens(lambda: upstream.call("GET", "/swarm-agent/v1/page-tokens", ITSELF))
     renewing = asyncio.create_task(_follow_renewals(context, cert, key), name="certificate")
     try:

@@ -170,7 +170,8 @@ class Gateway:
         async def handle(request: web.Request) -> web.StreamResponse:
             user = await self._user(request)
             if user is None:
-                return refusal(401, "sign in first")
+                ended = self._sign_in.error or self._sign_in.ENDED
+                return refusal(401, "sign in first", reason=ended if self._cookie(request) in request.cookies else "")
             watching = asyncio.create_task(self._watch_token(request), name="signed-in")
             try:
                 return await handler(request, user)
@@ -222,6 +223,6 @@ async def serve_file(request: web.Request) -> web.Response:
     return response
 
 
-def refusal(status: int, message: str) -> web.Response:
+def refusal(status: int, message: str, **more: str) -> web.Response:
     """An error response in the agent's format."""
-    return web.json_response({"message": message}, status=status, headers={"Cache-Control": "no-store"})
+    return web.json_response({"message": message, **more}, status=status, headers={"Cache-Control": "no-store"})

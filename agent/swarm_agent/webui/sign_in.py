@@ -5,7 +5,8 @@ token in the printed URL. A multi-user page accepts cluster tokens and stores th
 session ends with the token, and one sign-in works for all hosts behind the same name.
 
 Both classes have the same interface. `exchange` returns the cookie value for a token, or "" for an invalid token. `who`
-returns the cookie's user, or None. `error` says why tokens cannot be checked now, or is empty.
+returns the cookie's user, or None. `error` says why tokens cannot be checked now, or is empty. `ENDED` says why a
+cookie may no longer work.
 """
 
 from __future__ import annotations
@@ -30,6 +31,7 @@ TOKENS_TTL = 5.0
 class LocalSignIn:
     """Sign-in for the user who started the program. `invite(token)` is called with each new one-time token."""
 
+    ENDED = "`swarm ui` was started again. Open the address that it has printed."
     error = ""
 
     def __init__(self, user: User, invite: Callable[[str], None]) -> None:
@@ -51,6 +53,8 @@ class LocalSignIn:
 
 class ClusterTokens:
     """Sign-in with cluster tokens. `ask()` returns the status and body of GET /swarm-agent/v1/page-tokens."""
+
+    ENDED = "Your token has expired or was removed."
 
     def __init__(self, ask: Callable[[], Awaitable[tuple[int, bytes]]], clock: Callable[[], float] = time.time) -> None:
         self._ask = ask

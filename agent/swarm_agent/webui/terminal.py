@@ -40,7 +40,9 @@ async def serve(request: web.Request, upstream: Upstream, task: str, user: User)
     try:
         reader, writer = await upstream.hijack(f"/exec/{exec_id}/start", user, {"Detach": False, "Tty": True})
     except OSError as error:
-        await socket.close(code=NOT_POSSIBLE, message=str(error).encode()[:120])
+        await socket.close(
+            code=NOT_POSSIBLE, message=f"cannot start the shell: {error.strerror or error}".encode()[:120]
+        )
         return socket
     output = asyncio.create_task(_output(reader, socket), name="terminal")
     try:
@@ -53,18 +55,24 @@ async def serve(request: web.Request, upstream: Upstream, task: str, user: User)
     except ConnectionError:
         pass  # the shell has ended
     finally:
-        with contextlib.suppress(ConnectionError):
-            for key in GOOD_BYE if not reader.at_eof() else ():
-                writer.write(key)
-                await asyncio.sleep(PAUSE)
-        writer.close()
-        await end(output)
+        # The server cancels this handler as soon as the browser's connection has closed.
+        await asyncio.shield(_end_shell(reader, writer, output))
     return socket
 
 
+async def _end_shell(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, output: asyncio.Task[None]) -> None:
+    for key in GOOD_BYE:
+        if not reader.at_eof() and not writer.is_closing():
+            writer.write(key)
+            await asyncio.sleep(PAUSE)
+    writer.close()
+    await end(output)
+
+
 async def _output(reader: asyncio.StreamReader, socket: web.WebSocketResponse) -> None:
-    while data := await reader.read(65536):
-        await socket.send_bytes(data)
+    with contextlib.suppress(ConnectionError):  # of either side
+        while data := await reader.read(65536):
+            await socket.send_bytes(data)
     await socket.close()
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
+import platform
 import zlib
 from collections.abc import AsyncIterable
 from pathlib import Path
@@ -22,10 +23,10 @@ _COMPRESSED = ("application/json", "text/event-stream")
 
 
 class Upstream:
-    """A client for the agent's socket. Create it in a running event loop."""
+    """A client for the agent's socket. Create it in a running event loop. `name`: the manager, if it is remote."""
 
-    def __init__(self, socket: Path) -> None:
-        self.socket = socket
+    def __init__(self, socket: Path, name: str = "") -> None:
+        self.socket, self.name = socket, name or platform.node()
         connector = aiohttp.UnixConnector(str(socket), limit=0)
         self._http = aiohttp.ClientSession(connector=connector, timeout=aiohttp.ClientTimeout(sock_connect=5))
 
@@ -38,8 +39,12 @@ class Upstream:
         try:
             async with self._http.request(method, url, json=body, headers={USER: user.name}) as reply:
                 return reply.status, await reply.read()
-        except (aiohttp.ClientError, OSError) as error:
-            return 502, json.dumps({"message": f"the agent does not answer: {error}"}).encode()
+        except (aiohttp.ClientError, OSError):
+            return 502, self._describe_silence()
+
+    def _describe_silence(self) -> bytes:
+        message = f"The manager {self.name} does not answer. Check that the host and its agent run."
+        return json.dumps({"message": message}).encode()
 
     async def forward(self, request: web.Request, path: str, user: User) -> web.StreamResponse:
         """Forward the browser's request to the agent and stream the response back."""
@@ -52,17 +57,20 @@ class Upstream:
         own = "secretive=1" if user.role is Role.VIEW and path not in (LOG_SEARCH, USAGE) else ""
         query = "&".join(filter(None, (own, request.rel_url.raw_query_string)))
         url = URL(f"http://agent{path}" + (f"?{query}" if query else ""), encoded=True)
+        response = web.StreamResponse(headers={"Cache-Control": "no-store"})
         try:
             async with self._http.request(request.method, url, data=body or None, headers=headers) as reply:
-                response = web.StreamResponse(status=reply.status, headers={"Cache-Control": "no-store"})
+                response.set_status(reply.status)
                 if "Content-Type" in reply.headers:
                     response.headers["Content-Type"] = reply.headers["Content-Type"]
                 parts = reply.content.iter_any()
                 return await send(request, response, parts, compress=reply.content_type in _COMPRESSED)
-        except aiohttp.ClientConnectorError as error:
-            return web.json_response({"message": f"the agent does not answer: {error.os_error}"}, status=502)
-        except aiohttp.ClientResponseError:  # it must not be logged: its text has the URL, with a search's pattern
-            return web.json_response({"message": "the agent's answer is invalid"}, status=502)
+        except aiohttp.ClientError:  # it must not be logged: its text may have the URL, with a search's pattern
+            if not response.prepared:
+                return web.json_response(body=self._describe_silence(), status=502)
+            if request.transport is not None:
+                request.transport.close()  # so the browser sees that the answer is incomplete
+            return response
 
     async def hijack(self, path: str, user: User, body: object) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
         """Send a POST that upgrades the connection to a two-way byte stream. Raises OSError."""

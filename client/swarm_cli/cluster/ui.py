@@ -74,11 +74,12 @@ def ui(
         raise ClientError(worker_error(managers) if managers else "this host is in no cluster")
     from swarm_agent.webui import run as gateway  # imports a web server, which no other command needs
 
+    socket, say = Path(client.path), console.print
     try:
         if listen:
-            asyncio.run(gateway.serve_all(Path(client.path), listen, certificate, say=console.print))
+            asyncio.run(gateway.serve_all(socket, listen, certificate, say=say, manager=client.name))
         else:
-            asyncio.run(gateway.serve_one_person(Path(client.path), port, view=view, say=console.print, browse=browse))
+            asyncio.run(gateway.serve_one_person(socket, port, view=view, say=say, browse=browse, manager=client.name))
     except (OSError, ValueError) as error:
         where = listen or f"127.0.0.1:{port}"
         raise ClientError(f"cannot serve the page at {where}: {error}") from None

@@ -28,11 +28,12 @@ _UPDATES = {
 }
 _AVAILABILITY = {"active": "{} accepts tasks again", "pause": "{} was paused", "drain": "{} was drained"}
 _MOVES = {
-    Cause.NODE_LOST: "because the host was lost",
-    Cause.ENGINE_SILENT: "because its engine was shutting down or did not answer",
-    Cause.DRAIN: "because the host was drained",
-    Cause.REBALANCE: "to balance the hosts",
+    Cause.NODE_LOST: "given up on {} because the host was lost",
+    Cause.ENGINE_SILENT: "given up on {} because its engine was shutting down or did not answer",
+    Cause.DRAIN: "stopped on {} because the host was drained",
+    Cause.REBALANCE: "moved away from {} to balance the hosts",
 }
+"""A row is written before the new task has a host, and only a rebalancing knows that it will find one."""
 _REPORTED = (*_MOVES, Cause.RESTART)
 
 
@@ -119,7 +120,7 @@ def _of_group(view: Reader, first: Task, replaced: Task, count: int) -> EventRow
     host, at = host_name(view, replaced.node_id), first.created_at
     what = f"{count} tasks of {first.service_name}" if count > 1 else f"A task of {first.service_name}"
     if first.cause in _MOVES:
-        kind, text = "move", f"{what} moved away from {host} {_MOVES[Cause(first.cause)]}"
+        kind, text = "move", f"{what} {'were' if count > 1 else 'was'} {_MOVES[Cause(first.cause)].format(host)}"
     else:
         verb = "are" if count > 1 else "is"
         kind, text = "failure", f"{what} failed on {host} and {verb} replaced: {describe_failure(replaced)}"

@@ -4,12 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from swarm_agent.manager.backups import offsite_health, survivors
+from swarm_agent.manager.dispatcher import liveness
 from swarm_agent.model.host import reboots
 from swarm_agent.model.levels import of_node
 from swarm_agent.model.objects import Node
 from swarm_agent.model.times import parse_rfc3339
+from swarm_agent.model.volume.volumes import Volume
+from swarm_agent.store.view import Reader
 from swarm_client.rules.remedies import DISASTERS_PAGE
-from swarm_client.rules.words import format_count
+from swarm_client.rules.words import format_count, join_names
 
 from .schema import HostRow, Problem
 
@@ -39,7 +43,7 @@ def host_of(node: Node) -> HostRow:
     )
 
 
-def node_problem(node: Node, now: int) -> Problem | None:
+def node_problem(view: Reader, node: Node, now: int) -> Problem | None:
     """Why the node needs attention, if it does. (A node of unknown state has not reported to a new leader yet.)"""
     if reboots.is_awaited(node.status):
         text = "the host has not reported since the leader's host booted"
@@ -48,13 +52,32 @@ def node_problem(node: Node, now: int) -> Problem | None:
     if node.status.state not in ("down", "disconnected"):
         return None
     name, text = node.display_name, f"the host is {node.status.state}"
-    reason = node.status.message
+    is_silent = node.status.message in (liveness.FAILED, liveness.FAILED_UNKNOWN)
+    reason = _advise_on_loss(view, node) if is_silent else node.status.message
     if node.certified_until and parse_rfc3339(node.certified_until) < now:
         reason = (
             f"its certificate expired on {node.certified_until[:10]}. Start the host and run `swarm init` or site.yml; "
             f"see {DISASTERS_PAGE}"
         )
     return Problem(kind="node", id=node.id, name=name, text=text, reason=reason, severity="bad")
+
+
+def _advise_on_loss(view: Reader, node: Node) -> str:
+    """Say what to do about a host that does not answer, and what its loss would mean for its volumes."""
+    saved, unsaved = list[str](), list[str]()
+    for volume in sorted(view.find(Volume, node_id=node.id), key=lambda it: it.name):
+        backup = survivors.find_volume_backup(view, volume.id, node.id)
+        (saved if backup or offsite_health.find_newest_backup(view, volume.id) else unsaved).append(volume.name)
+    text = (
+        "it does not answer. Start the host, or repair its network. If it is permanently lost, switch it off and run "
+        f"`swarm host replace {node.display_name}`"
+    )
+    if saved:
+        text += f". That restores {'volumes' if saved[1:] else 'volume'} {join_names(saved)} from the last backup"
+    if unsaved:
+        subject = f"Volumes {join_names(unsaved)} have" if unsaved[1:] else f"Volume {unsaved[0]} has"
+        text += f". {subject} no backup on another host"
+    return f"{text}; see {DISASTERS_PAGE}"
 
 
 def quorum_problem(hosts: Iterable[HostRow], *, has_leader: bool) -> Problem | None:

@@ -22,7 +22,7 @@ from .schema import RunRow, ServicePage, Slot, TaskStory, TimelineRow, UpdatePro
 from .services import block, ports_of
 
 HISTORY = 10
-"""Maximum number of tasks shown per slot."""
+"""Number of a slot's newest tasks that are shown. An older task is shown while it should run."""
 
 
 def service_page(
@@ -49,7 +49,7 @@ def service_page(
 
 
 def _slot(facts: ClusterFacts, history: list[Task], *, per_node: bool) -> Slot:
-    newest = history[::-1][:HISTORY]
+    newest = [task for age, task in enumerate(reversed(history)) if age < HISTORY or is_live(task)]
     before = predecessors([history])
     tasks = [TaskStory(**asdict(block(task)), cause=why_made(facts, task, before.get(task.id))) for task in newest]
     return Slot(slot=newest[0].slot, node=newest[0].node_id if per_node else "", tasks=tasks)

@@ -162,7 +162,7 @@ class OverviewTracker:
         changed: dict[str, HostRow | None] = {}
         for id_ in ids:
             node = view.get(Node, id_)
-            host, problem = (host_of(node), node_problem(node, now)) if node is not None else (None, None)
+            host, problem = (host_of(node), node_problem(view, node, now)) if node is not None else (None, None)
             _put(self._node_problems, id_, problem)
             if _put(self._nodes, id_, host) != host:
                 changed[id_] = host
@@ -194,8 +194,8 @@ class OverviewTracker:
             if change.kind is Node and change.new is not None and change.old is not None:
                 rows += rows_of_node(change.new) if change.new.renewed_at != change.old.renewed_at else []
         rows += rows_of_tasks(view, [change.new for change in changes if change.kind is Task and change.old is None])
-        known = {(one.service, one.text) for one in self._events if one.kind == "failure"}
-        rows = [one for one in rows if one.kind != "failure" or (one.service, one.text) not in known]
+        known = {(one.text, one.time[:16]) for one in self._events if one.kind == "failure"}  # by the minute
+        rows = [one for one in rows if (one.text, one.time[:16]) not in known]
         self._events.extend(rows)
         return rows[::-1]
 

@@ -246,7 +246,7 @@ async def test_explain_reports_a_services_update_and_pending_tasks() -> None:
     answer = await s.explain("web")
     assert answer["Facts"][:2] == [
         "1 of 3 replicas are running",
-        "update paused: update paused because task t found no node",
+        "update paused because task t found no node",
     ]
     assert "2 tasks: waiting to be scheduled: no suitable node (scheduling constraints…)" in answer["Facts"]
     assert objections(answer) == {"a": ["constraint node.labels.x==1 is not satisfied: the node's value is not set"]}

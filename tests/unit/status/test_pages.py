@@ -8,7 +8,7 @@ import pytest
 import yaml
 from msgspec.structs import replace
 
-from swarm_agent.manager.explain import ClusterFacts
+from swarm_agent.manager.explain import ClusterFacts, explain
 from swarm_agent.manager.orchestrator.tasks import Cause
 from swarm_agent.model.objects import Endpoint, Network, Service, Task, TaskStatus, UpdateStatus, Version
 from swarm_agent.model.specs import (
@@ -33,12 +33,13 @@ from swarm_agent.model.specs import (
 from swarm_agent.model.states import TaskState
 from swarm_agent.status.compose import compose
 from swarm_agent.status.schema import ServicePage
-from swarm_agent.status.service_page import service_page
+from swarm_agent.status.service_page import HISTORY, service_page
 from swarm_client.compose.nodes import Findings
 from swarm_client.compose.project import Request, load_project
 from swarm_client.compose.translation import translate_project
 from tests.memory_store import memory_store
 from tests.unit.api.kit import make_node
+from tests.unit.status import kit
 
 PORT = PortConfig(protocol="tcp", target_port=80, published_port=8080, publish_mode="ingress")
 SPEC = ServiceSpec(
@@ -140,6 +141,28 @@ async def test_a_service_page_shows_slot_history_and_update_progress() -> None:
     assert page.update.waits_for == "starting on node host1, in state starting (starting)"
     assert page.can_roll_back
     assert page.reach == ["http://10.1.1.1:8080", "shop_web on network net1"]
+
+
+async def test_a_slot_keeps_its_running_task_among_many_failed_ones() -> None:
+    service, task = kit.running("web", "n1")
+    status = replace(task.status, state=TaskState.FAILED)
+    failed = [replace(task, id=f"z{it}", desired_state=TaskState.SHUTDOWN, status=status) for it in range(HISTORY)]
+    [slot] = (await page_of(service, task, *failed)).slots
+    assert task.id in [one.id for one in slot.tasks]
+
+
+@pytest.mark.parametrize(
+    ("state", "message", "fact"),
+    [
+        ("rollback_completed", "rollback completed", "rollback completed"),
+        ("rollback_started", "manually requested rollback", "rollback started: manually requested rollback"),
+        ("paused", "update paused because it failed", "update paused because it failed"),
+        ("rollback_paused", "", "rollback paused"),
+    ],
+)
+def test_an_explanation_says_the_state_of_an_update_once_and_in_words(state: str, message: str, fact: str) -> None:
+    service = Service(id="s", spec=SPEC, update_status=UpdateStatus(state=state, message=message))
+    assert explain(ClusterFacts(memory_store().view()), service, 0).facts[1] == fact
 
 
 @pytest.mark.parametrize("value", ["1e3", "0o7", "y", "no", "1:20", "null", ""])

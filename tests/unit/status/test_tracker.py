@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from functools import partial
 from typing import Any
 
 import pytest
@@ -19,6 +20,7 @@ from swarm_agent.status.tracker import OverviewTracker
 from swarm_agent.store.view import Change
 from tests.memory_store import memory_store
 from tests.unit.api.kit import make_node
+from tests.unit.status import kit
 
 OLD = "2026-01-01T00:00:00.000000000Z"
 
@@ -117,13 +119,45 @@ async def test_a_lost_host_and_its_tasks_are_explained(world: World) -> None:
     assert delta is not None and delta.summary is not None
     assert delta.summary.text == "1 host is down and 1 service needs attention"
     host, service = delta.summary.problems
-    assert (host.name, host.reason, host.severity) == ("host2", "heartbeat failure", "bad")
+    assert (host.name, host.severity) == ("host2", "bad")
+    assert "`swarm host replace host2`" in host.reason and "heartbeat failure" not in host.reason
     assert (service.text, service.severity) == ("1 task does not run", "warning")
     assert service.reason == "host2 was lost, and its tasks start on other hosts"
     assert {event.text for event in delta.events} == {
         "host2 is down",
-        "A task of web moved away from host2 because the host was lost",
+        "A task of web was given up on host2 because the host was lost",
     }
+
+
+async def test_a_lost_host_says_which_of_its_volumes_have_a_backup(world: World) -> None:
+    node = world.get(Node, "n2")
+    backups = kit.off_site(kit.backups("rows", kit.HOUR), kit.HOUR)
+    await world.put(kit.volume("rows", node), kit.volume("files", node), *backups)
+    await world.put(replace(node, status=NodeStatus(state="down", message="heartbeat failure")))
+    world.look()
+    reason = world.tracker.summary.problems[0].reason
+    assert "restores volume rows from" in reason and "Volume files has no backup" in reason
+
+
+async def test_a_drained_task_without_another_host_is_not_said_to_have_moved(world: World) -> None:
+    old = replace(world.get(Task, "t2"), desired_state=TaskState.SHUTDOWN)
+    await world.put(old, world.task("t3", 2, "", TaskState.PENDING, cause=Cause.DRAIN))
+    [event] = world.look().events
+    assert event.text == "A task of web was stopped on host2 because the host was drained"
+
+
+@pytest.mark.parametrize(("seconds", "events"), [(5, 1), (16 * 60, 2)])
+async def test_equal_crashes_are_one_event_only_within_a_minute(world: World, seconds: int, events: int) -> None:
+    def crash(tx: Any, number: int, after: int) -> None:
+        tx.now = times.rfc3339((kit.NOW // kit.HOUR + 2) * kit.HOUR + after * times.SECOND)
+        status = TaskStatus(timestamp=tx.now, state=TaskState.FAILED, err="exit code 1")
+        tx.update(replace(tx.get(Task, f"t{number}"), desired_state=TaskState.SHUTDOWN, status=status))
+        tx.create(world.task(f"t{number + 1}", 2, "n2", cause=Cause.RESTART))
+
+    for number, after in ((2, 0), (3, seconds)):
+        await world.store.update(partial(crash, number=number, after=after))
+        world.look()
+    assert sum(event.kind == "failure" for event in world.tracker.state(0).events) == events
 
 
 @pytest.mark.parametrize(("cause", "problems"), [("exit", []), ("host-memory", ["a task ran out of memory"])])

@@ -57,7 +57,7 @@ ROWS = (
     ),
     ("A/system/reserve.py A/*disk* A/*/set_aside.py A/volumes/engine_volumes.py P/*disk* S/*disk*", "full_disk"),
     ("A/dataplane/dns/* A/system/resolvers.py", "dns"),
-    ("A/webui/* A/status/* A/api/ui.py web/*", "web_* page_gateway page_build page_states page_history"),
+    ("A/webui/* A/status/* A/api/ui.py web/*", "web_* page_gateway page_build page_states page_history page_troubles"),
     ("A/gossip/* A/rpc/* A/manager/dispatcher/*", "failures hostile_member moving growth"),
     ("A/identity/* A/pki/* A/manager/root_rotation.py", "pki moving repairs"),
     ("A/images/* A/transfers/* A/manager/image* A/worker/pull*", "images image_transfer spares disk_upkeep"),

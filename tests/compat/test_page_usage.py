@@ -95,9 +95,50 @@ async def test_the_first_page_leads_to_the_release_that_made_it_worse(door, tmp_
         assert all(memory.evaluate(COUNT_PIXELS, colour) > 50 for colour in ("--ok", "--bad", "--accent"))
         box = page.locator(".chart .u-over").first.bounding_box()
         page.mouse.move(box["x"] + box["width"] * 19.5 / 30, box["y"] + 20)
-        expect(page.locator(".chart b").first).to_have_text("–")
+        expect(page.locator(".chart b").first).to_have_text("mean –")
         page.goto(page.url.partition("#")[0] + f"#/hosts/{NODE_ID}")
         expect(page.locator(".chart")).to_have_count(4)
         page.screenshot(path=tmp_path / "host.png")
 
     await browse(door, look, view=True)
+
+
+RECORD_LABELS = """
+    const context = CanvasRenderingContext2D.prototype, {fillText, clearRect} = context;
+    context.clearRect = function (...all) { this.canvas.labels = []; clearRect.apply(this, all) };
+    context.fillText = function (...all) { this.canvas.labels.push(all[0]); fillText.apply(this, all) };
+"""
+
+
+@pytest.mark.parametrize("door", [3], indirect=True)
+async def test_figures_and_axes_have_clear_labels(door):
+    def serve_few_errors(route):
+        report = route.fetch().json()
+        series = report["Services"][0]["Series"]
+        series["ServerErrors"] = [it and 1 for it in series["ServerErrors"]]
+        route.fulfill(json=report)
+
+    def look(page):
+        page.add_init_script(RECORD_LABELS)
+        page.route(re.compile("usage.*of=requests"), serve_few_errors)
+        page.goto(page.url.partition("#")[0] + f"#/services/{WEB}")
+        page.reload()
+        page.get_by_role("button", name="Week").click()
+        expect(page.locator(".chart").first).to_contain_text(re.compile(r"mean \d+ MiB.*Last 1 h"))
+        errors = page.locator(".chart", has_text="Errors").locator("canvas")
+        assert [it for it in errors.evaluate("it => it.labels") if it.isdecimal()] == ["0", "1"]
+
+    await browse(door, look)
+
+
+@pytest.mark.parametrize("door", [3], indirect=True)
+async def test_a_phone_has_the_sort_and_labels_on_figures(door):
+    def look(page):
+        page.set_viewport_size({"width": 390, "height": 800})
+        page.get_by_role("button", name="Memory").click()
+        figures = page.get_by_role("row").nth(1).locator(".figure")
+        expect(figures).to_have_text(["500 MiB", "2.5 %"])
+        labels = figures.evaluate_all("all => all.map(it => getComputedStyle(it, '::before').content)")
+        assert labels == ['"Memory "', '"CPU "']
+
+    await browse(door, look)

@@ -84,7 +84,7 @@ export const availability = (host: Host, value: "active" | "drain", warnings?: s
   title: value === "drain" ? `Drain ${host.name}` : `Activate ${host.name}`,
   text:
     value === "drain"
-      ? "Its tasks end and start on other hosts. Managed volumes move with them. Other data stays behind."
+      ? "Its tasks end. A task starts again if another host can run it, and its managed volumes move with it. Other data stays behind."
       : "It takes new tasks again. Running tasks stay where they are.",
   warnings,
   predict: value === "drain" ? () => predictDrain(host) : undefined,

@@ -9,6 +9,8 @@ export class Failure extends Error {
   constructor(
     readonly status: number,
     message: string,
+    /** Why a browser that was signed in is so no longer. */
+    readonly reason = "",
   ) {
     super(message);
   }
@@ -24,14 +26,14 @@ export async function request(path: string, options: RequestInit = {}): Promise<
   }
   if (response.ok) return response;
   const text = await response.text();
-  let message = text;
+  let [message, reason] = [text, ""];
   try {
-    message = JSON.parse(text).message ?? text;
+    ({ message = text, reason = "" } = JSON.parse(text));
   } catch {
     // not every answer is JSON
   }
   message = message.replace(/^rpc error: code = \w+ desc = /, ""); // it is for Docker's clients
-  throw new Failure(response.status, message || `The request failed with status ${response.status}.`);
+  throw new Failure(response.status, message || `The request failed with status ${response.status}.`, reason);
 }
 
 export const get = async <T>(path: string, signal?: AbortSignal): Promise<T> =>

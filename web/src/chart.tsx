@@ -4,7 +4,7 @@ import { useEffect, useRef, useState } from "preact/hooks";
 import Plot from "uplot";
 import "uplot/dist/uPlot.min.css";
 import type { Samples } from "./detail";
-import { local } from "./format";
+import { duration, local } from "./format";
 
 export interface Mark {
   Time: string;
@@ -14,7 +14,7 @@ export interface Mark {
 
 interface ChartProps {
   title: string;
-  lines: { name?: string; values: Samples }[];
+  lines: { name: string; values: Samples }[];
   format: (value: number) => string;
   /** The value at the upper edge. Without it the largest one reaches the edge. */
   top?: number;
@@ -61,7 +61,7 @@ export function Chart(props: ChartProps) {
       </figcaption>
       <div ref={box} aria-hidden="true" />
       <p class="hint pointed">
-        {at !== null && [local(new Date((start + at * step) * 1000).toISOString()).slice(5, 16), ...pointed.map((mark) => mark.Text)].join(" · ")}
+        {at === null ? `Last ${duration(step * 1000)}` : [local(new Date((start + at * step) * 1000).toISOString()).slice(5, 16), ...pointed.map((mark) => mark.Text)].join(" · ")}
       </p>
     </figure>
   );
@@ -80,7 +80,12 @@ function draw(box: HTMLElement, { lines, format, top, start, step, marks }: Char
       ctx.fillRect(Math.round(plot.valToPos(secondsOf(mark), "x", true)), bbox.top, Math.ceil(devicePixelRatio), bbox.height);
     }
   };
-  const label = (seconds: number, gap: number) => local(new Date(seconds * 1000).toISOString()).slice(...(gap < 86400 ? [11, 16] : [5, 10]));
+  const label = (seconds: number, gap: number) => {
+    const time = local(new Date(seconds * 1000).toISOString());
+    return gap < 86400 && !time.endsWith("00:00:00") ? time.slice(11, 16) : time.slice(5, 10);
+  };
+  // Small values round to equal labels. The middle one gives way first.
+  const levels = [0, highest, highest / 2].filter((value, at, all) => all.map(format).indexOf(format(value)) === at).sort((a, b) => a - b);
   const options: Plot.Options = {
     width: box.clientWidth,
     height: 130,
@@ -90,7 +95,7 @@ function draw(box: HTMLElement, { lines, format, top, start, step, marks }: Char
     scales: { x: { range: [start, start + times.length * step] }, y: { range: [0, highest] } },
     axes: [
       { ...axis, size: 22, gap: 4, values: (_, splits, __, ___, gap) => splits.map((seconds) => label(seconds, gap)) },
-      { ...axis, size: 66, splits: [0, highest / 2, highest], values: (_, splits) => splits.map(format) },
+      { ...axis, size: 66, splits: levels, values: (_, splits) => splits.map(format) },
     ],
     series: [
       {},

@@ -129,11 +129,11 @@ function TaskRow({ task, cluster, now, use }: { task: Task; use?: { cpu: Samples
         <TaskState task={task} host={cluster.nodes[task.node]} now={now} />
         {use && (
           <>
-            <span class="use" title="CPU">
+            <span class="use" title="CPU" data-label="CPU">
               <Spark values={use.cpu} />
               {cpu != null && percent(cpu)}
             </span>
-            <span class="use" title="Memory">
+            <span class="use" title="Memory" data-label="Memory">
               <Spark values={use.memory} />
               {memory != null && bytes(memory)}
             </span>

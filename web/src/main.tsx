@@ -8,6 +8,7 @@ import { type Session, get, post } from "./api";
 import { Button } from "./button";
 import { Events } from "./events";
 import { HostPage } from "./host";
+import { enterHistoryEntry } from "./kept";
 import { Losses } from "./losses";
 import { zoned } from "./format";
 import { type Change, type Cluster, type Overview as Whole, apply, begin, find, stackNames } from "./model";
@@ -31,10 +32,19 @@ interface Place {
 
 /** `#/services/web?q=…`. The part behind # stays in the browser. */
 function place(): Place {
+  enterHistoryEntry();
   const [path = "", query = ""] = location.hash.slice(1).split("?");
   const [, page = "", name = ""] = path.split("/");
   const { q = "", service, task } = Object.fromEntries(new URLSearchParams(query));
-  return { page, name: decodeURIComponent(name), query: q, service, task };
+  return { page, name: decode(name), query: q, service, task };
+}
+
+function decode(name: string): string {
+  try {
+    return decodeURIComponent(name);
+  } catch {
+    return name; // typed by hand, with a bare %
+  }
 }
 
 /** The pages that are one list each, with their titles. The search field filters them. */
@@ -49,7 +59,7 @@ const element = document.getElementById("first");
 const first: { session: Session; state: Whole } | undefined = element ? JSON.parse(element.textContent) : undefined;
 element?.remove();
 
-function useCluster(signedIn: boolean, refused: () => void): [Cluster | undefined, string] {
+function useCluster(signedIn: boolean, refused: (reason: string) => void): [Cluster | undefined, string] {
   const [cluster, setCluster] = useState(() => first && begin(first.state, Date.now()));
   const [trouble, setTrouble] = useState("");
   useEffect(() => {
@@ -70,7 +80,8 @@ function useCluster(signedIn: boolean, refused: () => void): [Cluster | undefine
     );
     return () => stop.abort();
   }, [signedIn]);
-  return [cluster, trouble];
+  if (!cluster || !trouble) return [cluster, trouble];
+  return [{ ...cluster, summary: { ...cluster.summary, state: "lost", text: `No connection to ${cluster.host}` } }, trouble];
 }
 
 /** Draws now and again even if nothing happens, for texts such as `5 min ago`. */
@@ -84,10 +95,11 @@ function useClock(): void {
 
 function App() {
   const [session, setSession] = useState(first?.session);
-  const [signedIn, setSignedIn] = useState(true);
-  const refused = useCallback(() => {
+  const [refusal, setRefusal] = useState<string>(); // why the user must sign in
+  const signedIn = refusal === undefined;
+  const refused = useCallback((reason: string) => {
     setSession(undefined);
-    setSignedIn(false);
+    setRefusal(reason);
   }, []);
   const [cluster, trouble] = useCluster(signedIn, refused);
   const [at, setAt] = useState(place);
@@ -132,19 +144,19 @@ function App() {
   const page = LISTS.has(at.page) ? at.page : "";
   const seek = (query: string) => {
     // The page that is searched stays one step of the browser's history.
-    if (at.page === page) history.replaceState(null, "", listLink(page, query));
+    if (at.page === page) history.replaceState(history.state, "", listLink(page, query));
     else history.pushState(null, "", listLink(page, query));
-    setAt({ page, name: "", query });
+    setAt(place());
   };
 
   const firstStack = useMemo(() => (cluster && stackNames(cluster)[0]) ?? "", [cluster?.services, cluster?.deployments]);
   const state = trouble ? "lost" : (cluster?.summary.state ?? "busy");
-  const title = at.name || (LISTS.get(page) ?? cluster?.summary.text ?? "Cluster");
-  useEffect(() => {
-    document.title = at.name || page ? `${title} · Cluster` : title;
-  }, [title]);
+  const subject = at.name || LISTS.get(page);
+  const summary = cluster?.summary.text ?? (trouble ? "No connection" : "Cluster");
+  const title = !signedIn ? "Sign in" : subject && !trouble ? `${subject} · Cluster` : summary;
+  useEffect(() => void (document.title = title), [title]);
 
-  if (!signedIn) return <SignIn done={() => setSignedIn(true)} />;
+  if (!signedIn) return <SignIn reason={refusal} done={() => setRefusal(undefined)} />;
   // A cluster without routes or volumes has no link to them.
   const lists = [...LISTS].filter(
     ([name]) => name === page || (name !== "routes" && name !== "volumes") || Object.keys(cluster?.[name] ?? {}).length,
@@ -202,7 +214,7 @@ function App() {
 
   async function signOut() {
     await post("/sign-out").catch(() => undefined);
-    refused();
+    refused("");
   }
 }
 

@@ -12,7 +12,8 @@ export interface Problem {
 }
 
 export interface Summary {
-  state: Level;
+  /** The page sets `lost` while it has no connection. */
+  state: Level | "lost";
   text: string;
   problems: Problem[];
   level: number;
@@ -316,5 +317,5 @@ export function fitting(query: string): (...texts: string[]) => boolean {
 
 /** The object that an address of the page names, by name or by id. */
 export function find<T extends { id: string; name: string }>(table: Table<T>, term: string): T | undefined {
-  return table[term] ?? Object.values(table).find((value) => value.name === term);
+  return Object.hasOwn(table, term) ? table[term] : Object.values(table).find((value) => value.name === term);
 }

@@ -15,10 +15,12 @@ interface ServiceTag {
   Reason: string;
 }
 
-export function Outdated({ cluster, now }: { cluster: Cluster; now: number }) {
+/** `only`: the name of a service. */
+export function Outdated({ cluster, now, only }: { cluster: Cluster; now: number; only?: string }) {
   const report = useDetail<{ IsDaily: boolean; Services: ServiceTag[] }>("/api/swarm-agent/v1/images/tags", 60_000, [cluster.summary.state]);
-  const outdated = report?.Services.filter((one) => one.State === "outdated") ?? [];
-  const failed = report?.Services.filter((one) => one.State === "unknown" && one.CheckedAt && report.IsDaily) ?? [];
+  const tags = report?.Services.filter((one) => !only || one.Service === only) ?? [];
+  const outdated = tags.filter((one) => one.State === "outdated");
+  const failed = tags.filter((one) => one.State === "unknown" && one.CheckedAt && report?.IsDaily);
   if (!outdated.length && !failed.length) return null;
   const name = (one: ServiceTag) => (
     <a href={serviceLink(one.Service)}>
@@ -26,7 +28,7 @@ export function Outdated({ cluster, now }: { cluster: Cluster; now: number }) {
     </a>
   );
   return (
-    <Section class="outdated" title="Newer images" note={count(outdated.length)}>
+    <Section class="outdated" title={only ? "Newer image" : "Newer images"} note={!only && count(outdated.length)}>
       <ul>
         {outdated.map((one) => (
           <li key={one.Service}>

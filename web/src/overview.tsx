@@ -3,6 +3,7 @@
 import { useMemo, useState } from "preact/hooks";
 import { Button } from "./button";
 import { ago, bytes, count, counted, percent, shortImage } from "./format";
+import { useKept } from "./kept";
 import { LossLine } from "./losses";
 import { HostMap } from "./map";
 import { type Cluster, type Host, type Port, type Problem, type Route, type Service, byName, concerns, fitting, runs, shortName } from "./model";
@@ -147,7 +148,7 @@ interface ListProps {
 }
 
 function ServiceList({ cluster, services, routes, now, query, use }: ListProps) {
-  const [byMemory, setByMemory] = useState(false);
+  const [byMemory, setByMemory] = useKept("sort", false);
   const memory = (service: Service) => use.get(service.name)?.Used ?? -1;
   const stacks = byStack(services, Object.values(cluster.deployments), cluster.previews, fitting(query));
   const grouped = stacks.some((stack) => stack.name) ? stacks.flatMap((stack) => [stack, ...stack.services]) : services;
@@ -211,10 +212,10 @@ const ServiceRow = still(({ service, name, use, routes, deployed, address }: Row
     <span role="cell" class="count">
       <Count service={service} />
     </span>
-    <span role="cell" class="figure" title={use?.Limit ? `The limit of one task is ${bytes(use.Limit)}` : undefined}>
+    <span role="cell" class="figure" data-label="Memory" title={use?.Limit ? `The limit of one task is ${bytes(use.Limit)}` : undefined}>
       {use?.Used != null && bytes(use.Used)}
     </span>
-    <span role="cell" class="figure">
+    <span role="cell" class="figure" data-label="CPU">
       {use?.CPU != null && percent(use.CPU)}
     </span>
     <span role="cell" class="image" title={service.image}>

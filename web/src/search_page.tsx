@@ -3,6 +3,7 @@
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { Button, SubmitButton } from "./button";
 import { count, counted, local, localNote } from "./format";
+import { useKept } from "./kept";
 import { type Cluster, compare, runs, shortName, stackNames, taskName } from "./model";
 import { type PageProps, Remark, Section, logsLink, serviceLink, still } from "./parts";
 import { type Filter, type Found, type KeptLine, type Scope, parseTime, searchLogs } from "./search";
@@ -12,11 +13,13 @@ const LONG_LINE = 2000; // characters that are drawn without a click
 
 export function SearchPage({ cluster, scope }: PageProps & { scope: Scope }) {
   const { stack, service, task } = scope;
-  const [filter, setFilter] = useState<Filter | Error>({ grep: "", since: "0", until: "0", requests: false });
+  const [filter, setFilter] = useKept<Filter | Error>("filter", { grep: "", since: "0", until: "0", requests: false });
   const [found, setFound] = useState<Found | Error>();
   const [logged, setLogged] = useState<string[]>([]);
-  const [older, setOlder] = useState(""); // it replaces `until` while the user pages back
-  useLayoutEffect(() => setOlder(""), [stack, service, filter]);
+  // `older` replaces `until` while the user pages back in one search.
+  const [paged, setPaged] = useKept("paged", { stack, service, filter, until: "" });
+  const older = paged.stack === stack && paged.service === service && paged.filter === filter ? paged.until : "";
+  const setOlder = (until: string) => setPaged({ stack, service, filter, until });
   useLayoutEffect(() => setLogged([]), [stack]);
   useEffect(() => {
     if (filter instanceof Error) return setFound(filter);
@@ -84,14 +87,17 @@ function SearchForm(props: { cluster: Cluster; scope: Scope; logged: string[]; s
   const { cluster, scope, logged, search } = props;
   const { stack, service } = scope;
   const present = Object.values(cluster.services).flatMap((one) => (one.stack === stack ? one.name : []));
+  const [typed, setTyped] = useKept("form", { pattern: "", since: "", until: "", requests: false });
   const submit = (event: Event) => {
     event.preventDefault();
     const field = (id: string) => document.getElementById(id) as HTMLInputElement;
-    const time = (id: string) => parseTime(field(id).value.trim(), Date.now() - cluster.skew);
+    const form = { pattern: field("pattern").value, since: field("since").value, until: field("until").value, requests: field("requests").checked };
+    const time = (text: string) => parseTime(text.trim(), Date.now() - cluster.skew);
+    setTyped(form);
     try {
-      const [since, until] = [time("since"), time("until")];
+      const [since, until] = [time(form.since), time(form.until)];
       if (Number(until) && Number(until) < Number(since)) throw new Error("“Until” is earlier than “Since”. For ages, write since 3d and until 2d.");
-      search({ grep: field("pattern").value, since, until, requests: field("requests").checked });
+      search({ grep: form.pattern, since, until, requests: form.requests });
     } catch (error) {
       search(error as Error);
     }
@@ -120,18 +126,18 @@ function SearchForm(props: { cluster: Cluster; scope: Scope; logged: string[]; s
       </label>
       <label>
         Since
-        <input id="since" placeholder="3d" />
+        <input id="since" defaultValue={typed.since} placeholder="3d" />
       </label>
       <label>
         Until
-        <input id="until" placeholder="2026-01-31 14:00" />
+        <input id="until" defaultValue={typed.until} placeholder="2026-01-31 14:00" />
       </label>
       <label class="pattern">
         Pattern
-        <input id="pattern" maxLength={1000} placeholder="(?i)error|timeout" />
+        <input id="pattern" defaultValue={typed.pattern} maxLength={1000} placeholder="(?i)error|timeout" />
       </label>
       <label class="choice">
-        <input id="requests" type="checkbox" onChange={submit} />
+        <input id="requests" type="checkbox" defaultChecked={typed.requests} onChange={submit} />
         Failed and slow requests
       </label>
       <SubmitButton>Search</SubmitButton>

@@ -7,7 +7,8 @@ import { type ServiceDetail, useDetail } from "./detail";
 import { ago, counted, duration, local, localNote, shortImage, zoned } from "./format";
 import { Runs, TaskLogLink, Timeline } from "./history";
 import { type Line, followLogs, merged } from "./logs";
-import { type Host, type Service, type Task, activityOf, compare, describeWork, isJob, isWanted, look, shortName, taskName } from "./model";
+import { type Host, type Service, type Task, activityOf, compare, describeWork, isJob, isWanted, look, runs, shortName, taskName } from "./model";
+import { Outdated } from "./outdated";
 import { CopyButton, Dot, Facts, type PageProps, Section, Swatch, Trouble, hostLink, logsLink, still } from "./parts";
 import { OwnRoutes } from "./routes";
 import { ShellDialog } from "./shell";
@@ -81,6 +82,7 @@ export function ServicePage({ cluster, now, act, service }: Props) {
             />
             <a href={`#/events?${new URLSearchParams({ q: service.name }).toString()}`}>Events of this service</a>
           </Section>
+          <Outdated cluster={cluster} now={now} only={service.name} />
           {!!detail?.why.length && (
             <Section title="Explanation">
               <ul class="why">
@@ -181,31 +183,38 @@ function Slots(props: Omit<Props, "act"> & { detail: ServiceDetail | undefined; 
   const hostName = (id: string) => cluster.nodes[id]?.name ?? "";
   // A slot whose task was stopped on purpose is not wanted any more: the service was scaled down.
   const slots = detail.slots
-    .filter(({ tasks: [task] }) => task && (isWanted(task) || task.state !== "shutdown"))
+    .filter(({ tasks }) => tasks.some(isWanted) || tasks[0]?.state !== "shutdown")
     .sort((a, b) => a.slot - b.slot || compare(hostName(a.node), hostName(b.node)));
   if (!slots.length) return <p class="empty">This service has no tasks.</p>;
   return (
     <ul class="slots">
-      {slots.map(({ slot, node, tasks: [task, ...earlier] }) => {
-        if (!task) return null;
-        // The stream is ahead of the detail.
-        const present = { ...task, ...cluster.tasks[task.id] };
-        const host = hostName(present.node);
+      {slots.map(({ slot, node, tasks: told }) => {
+        const tasks = told.map((task) => ({ ...task, ...cluster.tasks[task.id] })); // the stream is ahead of the detail
+        // An update may try a newer task while the old one still serves.
+        const present = [...new Set([...tasks.filter(runs), ...tasks.slice(0, 1)])];
+        const earlier = tasks.filter((task) => !present.includes(task));
         return (
           <li key={`${slot}/${node}`}>
-            <div class="slot">
-              <span class="name">
-                <Name of={slot ? `${shortName(service)}.${slot}` : host || service.name} />
-              </span>
-              <TaskState task={present} host={cluster.nodes[present.node]} now={now} />
-              <span class="where">{host ? <a href={hostLink(host)}>{host}</a> : "no host yet"}</span>
-              {shell && present.state === "running" && (
-                <Button class="quiet" onClick={() => shell(present)}>
-                  Shell
-                </Button>
-              )}
-            </div>
-            <TaskEnd task={present} service={service} />
+            {present.map((task) => {
+              const host = hostName(task.node);
+              return (
+                <div key={task.id}>
+                  <div class="slot">
+                    <span class="name">
+                      <Name of={slot ? `${shortName(service)}.${slot}` : host || service.name} />
+                    </span>
+                    <TaskState task={task} host={cluster.nodes[task.node]} now={now} />
+                    <span class="where">{host ? <a href={hostLink(host)}>{host}</a> : "no host yet"}</span>
+                    {shell && task.state === "running" && (
+                      <Button class="quiet" onClick={() => shell(task)}>
+                        Shell
+                      </Button>
+                    )}
+                  </div>
+                  <TaskEnd task={task} service={service} />
+                </div>
+              );
+            })}
             {earlier.length > 0 && (
               <details>
                 <summary>

@@ -3,10 +3,11 @@
 import { useState } from "preact/hooks";
 import { post } from "./api";
 import { SubmitButton } from "./button";
+import { Advice } from "./parts";
 
-export function SignIn({ done }: { done: () => void }) {
+export function SignIn({ reason, done }: { reason: string; done: () => void }) {
   const [token, setToken] = useState("");
-  const [error, setError] = useState("");
+  const [error, setError] = useState(reason);
   return (
     <main class="sign-in">
       <form
@@ -28,7 +29,7 @@ export function SignIn({ done }: { done: () => void }) {
           />
         </label>
         <p class="error" role="alert">
-          {error}
+          <Advice text={error} />
         </p>
         <SubmitButton>Sign in</SubmitButton>
         <p class="hint">

@@ -13,7 +13,7 @@ export interface Listener {
   /** The connection was lost and is being made again. */
   lost(reason: string): void;
   /** The browser has to sign in. */
-  refused(): void;
+  refused(reason: string): void;
 }
 
 export async function follow(path: string, listener: Listener, signal: AbortSignal): Promise<void> {
@@ -34,7 +34,7 @@ export async function follow(path: string, listener: Listener, signal: AbortSign
       if (!signal.aborted) listener.lost("The connection was closed.");
     } catch (error) {
       if (signal.aborted) return;
-      if (error instanceof Failure && error.status === 401) return listener.refused();
+      if (error instanceof Failure && error.status === 401) return listener.refused(error.reason);
       listener.lost(error instanceof Failure ? error.message : "The connection was lost.");
     } finally {
       clearTimeout(watchdog);

@@ -78,7 +78,7 @@ export function Usage({ of, now }: { of: Service | Host; now: number }) {
       ) : row && Object.values(row.Series).some((values) => values?.some((value) => value !== null)) ? (
         <Charts report={report} row={row} isHost={isHost} now={now} />
       ) : (
-        <p class="empty">Nothing was measured in this time.</p>
+        <p class="empty">{report.Missing.length ? "Each host keeps its own figures." : "Nothing was measured in this time."}</p>
       )}
       {report?.Missing.slice(0, 3).map((text) => <Remark key={text}>{`T${text.slice(1)}`}</Remark>)}
     </Section>
@@ -94,15 +94,15 @@ function Charts({ report, row, isHost, now }: { report: UsageReport; row: UsageR
   return (
     <>
       <div class="grid">
-        <Chart title="Memory" lines={lines({ Used: "", Peak: isHost ? "peak" : "one task's peak" })} format={bytes} top={isHost ? row.Limit : 0} {...frame} />
-        <Chart title="CPU" lines={lines({ CPU: "" })} format={percent} top={isHost ? 100 : 0} {...frame} />
-        <Chart title="Network" lines={lines({ NetIn: "in", NetOut: "out" })} format={rate} {...frame} />
+        <Chart title="Memory" lines={lines({ Used: "mean", Peak: isHost ? "peak" : "task peak" })} format={bytes} top={isHost ? row.Limit : 0} {...frame} />
+        <Chart title="CPU" lines={lines({ CPU: "mean" })} format={percent} top={isHost ? 100 : 0} {...frame} />
+        <Chart title="Network" lines={lines({ NetIn: "mean in", NetOut: "out" })} format={rate} {...frame} />
         {report.Disks.map((disk) => (
-          <Chart key={disk.Name} title={report.Disks.length > 1 ? `Disk of ${disk.Name}` : "Disk"} lines={[{ values: disk.Series.Used ?? [] }]} format={bytes} top={disk.Limit} {...frame} />
+          <Chart key={disk.Name} title={report.Disks.length > 1 ? `Disk of ${disk.Name}` : "Disk"} lines={[{ name: "mean", values: disk.Series.Used ?? [] }]} format={bytes} top={disk.Limit} {...frame} />
         ))}
         {row.Series.Requests && (
           <>
-            <Chart title={`Requests in ${per}`} lines={lines({ Requests: "" })} format={whole} {...frame} />
+            <Chart title={`Requests in ${per}`} lines={lines({ Requests: "total" })} format={whole} {...frame} />
             <Chart title={`Errors in ${per}`} lines={lines({ ServerErrors: "5xx", ClientErrors: "4xx" })} format={whole} {...frame} />
             <Chart title="Latency" lines={lines({ Slow: "p95", Median: "median" })} format={milliseconds} {...frame} />
           </>

@@ -5,7 +5,7 @@ from __future__ import annotations
 from .arguments import Commands
 
 GROUPS = {
-    "Deploy a project": ("deploy", "up", "config", "env", "secret", "history", "rollback", "down", "preview"),
+    "Deploy a project": ("deploy", "up", "config", "env", "secret", "history", "rollback", "cancel", "down", "preview"),
     "Work with its services": (
         "ls", "ps", "logs", "exec", "run", "job", "cp", "forward", "restart", "stop", "start", "scale", "maintenance",
     ),

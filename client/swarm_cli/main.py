@@ -30,7 +30,7 @@ DESCRIPTION = "Works with a cluster from your own machine. `swarm COMMAND --help
 OTHER_MODULES = ("hosts.commands", "cluster_verbs", "completion", "stacks", "docker_cli")
 PROJECT_VERBS = (
     "deploy", "ps", "logs", "exec", "run", "forward", "restart", "config", "down", "history", "rollback", "env",
-    "up", "stop", "start", "scale", "cp", "job", "maintenance", "preview", "stats",
+    "up", "stop", "start", "scale", "cp", "job", "maintenance", "preview", "stats", "cancel",
 )  # fmt: skip
 LAZY_VERBS = {"", "-h", "--help", *itertools.chain(*GROUPS.values())} - set(PROJECT_VERBS)
 """These load the parsers of all verbs. A project's verb must not be lazy: --allow knows only the imported checks."""

@@ -26,12 +26,10 @@ from swarm_agent.model.specs import Mount, ServiceSpec
 from swarm_agent.model.stack.access import AccessKey
 from swarm_agent.model.stack.deployments import Deployment, KeptService, Retired
 from swarm_agent.model.stack.previews import Preview
+from swarm_agent.model.stack.releases import Release
 from swarm_agent.model.stack.variables import Variable, VariableExpiry, VariableRecord
 from swarm_agent.model.volume.volumes import HostVolumes, Volume
 from swarm_agent.store.view import Reader
-
-LOCK = ".deploy-lock"
-"""After a stack's name: the config that is its lock. It has no label, so that no deployment removes it."""
 
 _SERVICE_NAME = re.compile(r"\{\{\s*\.Service\.Name\s*\}\}")
 _CHOSEN = re.compile(r"\{\{\s*\.(?:Task\.(?:Slot|ID|Name)|Service\.ID|Node\.(?:ID|Hostname))\s*\}\}")
@@ -43,14 +41,13 @@ def _labelled(_reader: Reader, obj: Network | Secret | Config) -> str:
     return obj.spec.labels.get(STACK, "")
 
 
-def _of_config(reader: Reader, config: Config) -> str:
-    name = config.spec.name
-    return name.removesuffix(LOCK) if name.endswith(LOCK) else _labelled(reader, config)
-
-
 def _of_task(reader: Reader, task: Task) -> str:
     service = reader.get(Service, task.service_id)
     return stack_in(service.spec.labels if service is not None else task.service_labels)
+
+
+def _of_kept_service(reader: Reader, kept: KeptService) -> str:
+    return stack_of(reader, reader.get(Deployment, kept.deployment_id) or reader.get(Release, kept.deployment_id))
 
 
 def _of_its_volume(reader: Reader, state: BackupState | ProofState) -> str:
@@ -62,12 +59,13 @@ OF_STACKS: dict[Kind, Callable[[Reader, Any], str]] = {
     Task: _of_task,
     Network: _labelled,
     Secret: _labelled,
-    Config: _of_config,
+    Config: _labelled,
     Volume: lambda _, volume: volume.labels.get(STACK, ""),
     BackupState: _of_its_volume,
     ProofState: _of_its_volume,
     Deployment: lambda _, deployment: deployment.stack,
-    KeptService: lambda reader, kept: stack_of(reader, reader.get(Deployment, kept.deployment_id)),
+    Release: lambda _, release: release.stack,
+    KeptService: _of_kept_service,
     Retired: lambda reader, retired: stack_of(reader, retired.secret or retired.config),
     Variable: lambda _, variable: variable.stack,
     VariableRecord: lambda _, record: record.stack,

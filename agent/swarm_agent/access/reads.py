@@ -30,6 +30,7 @@ from swarm_agent.model.stack.access import AccessKey, Grant
 from swarm_agent.model.stack.deployments import Deployment, KeptService, Retired
 from swarm_agent.model.stack.logs import LogPurge
 from swarm_agent.model.stack.previews import Preview, PreviewSetup
+from swarm_agent.model.stack.releases import Release, ReleaseStep
 from swarm_agent.model.stack.variables import Variable, VariableExpiry, VariableRecord
 from swarm_agent.model.volume.project_folders import images_of
 from swarm_agent.model.volume.volume_messages import VolumeReport
@@ -207,6 +208,7 @@ SHOWN: dict[Kind, Callable[[Scope, Any], Any]] = {
     BackupState: _whole,
     ProofState: _whole,
     Deployment: _whole,
+    Release: lambda scope, release: release if scope.has_values else None,  # it quotes logs
     KeptService: _whole,
     VariableExpiry: _whole,
     Retired: _retired,
@@ -230,6 +232,7 @@ SHOWN: dict[Kind, Callable[[Scope, Any], Any]] = {
     AlertReceiver: _hidden,
     AccessKey: _hidden,
     LogPurge: _hidden,
+    ReleaseStep: _hidden,
     PreviewSetup: _hidden,  # api/previews.py shows a key its own
     Preview: _hidden,
 }

@@ -17,7 +17,7 @@ from swarm_agent.model.kinds import Kind
 from swarm_agent.model.objects import Config, Network, Secret, Service
 from swarm_agent.model.routing.maintenance import Maintenance
 from swarm_agent.model.stack.access import Grant
-from swarm_agent.model.stack.deployments import Deployment, KeptService, Retired
+from swarm_agent.model.stack.deployments import KeptService, Retired
 from swarm_agent.model.stack.variables import Variable, VariableExpiry, VariableRecord
 from swarm_agent.model.volume.project_folders import images_of
 from swarm_agent.model.volume.volume_messages import DataOrigin
@@ -38,8 +38,6 @@ _DECLARED: tuple[Kind, ...] = (Service, Network, Secret, Config)
 WRITABLE = (
     *_DECLARED,
     Maintenance,
-    Deployment,
-    KeptService,
     Retired,
     Variable,
     VariableRecord,

@@ -22,7 +22,7 @@ from swarm_agent.manager.backups.health import assess_backups
 from swarm_agent.manager.control.lookup import find_node
 from swarm_agent.manager.predicates import is_drained
 from swarm_agent.manager.volumes import starts
-from swarm_agent.manager.volumes.records import data_is_lost, find_volume
+from swarm_agent.manager.volumes.records import data_is_lost, find_volume, refuse_second_writer
 from swarm_agent.model import times
 from swarm_agent.model.backup.backup_api import (
     BackupRequest,
@@ -40,7 +40,6 @@ from .backup_expiry import predict_expiry
 from .context import Context
 from .message import Response, json_response
 from .objects import RNG
-from .running_owner import refuse_second_writer
 
 
 async def inspect(context: Context) -> Response:
@@ -118,7 +117,7 @@ async def restore(context: Context) -> Response:
     def start(tx: Tx) -> Started:
         volume = find_volume(tx, context.term)
         if not request.to:
-            refuse_second_writer(context, tx, volume.name)
+            refuse_second_writer(tx, volume.name, context.manager.liveness)
         return set_restores.start_restore(tx, volume, request, RNG)
 
     return json_response(await context.store.update(start))
@@ -130,7 +129,7 @@ async def recovery(context: Context) -> Response:
     allow_mix = context.request.flag("allow_mix")
     plan = recoveries.plan_recovery(view, context.term, target, time.time_ns(), allow_mix=allow_mix)
     for entry in plan:
-        refuse_second_writer(context, view, entry.volume)
+        refuse_second_writer(view, entry.volume, context.manager.liveness)
     return json_response(plan)
 
 

@@ -18,8 +18,8 @@ from swarm_agent.access import shared_names
 from swarm_agent.manager.control import cluster, labels, networks, nodes, notifications, routes, secrets, services
 from swarm_agent.manager.control.lookup import find
 from swarm_agent.manager.control.roots import new_ca_dependency, no_external
-from swarm_agent.manager.orchestrator.attempts import finished_slots
 from swarm_agent.manager.orchestrator.defaults import with_defaults
+from swarm_agent.manager.orchestrator.task_counts import count_tasks
 from swarm_agent.manager.orchestrator.tasks import is_dirty
 from swarm_agent.manager.predicates import mode_of
 from swarm_agent.manager.volumes.unmanaged import on_declaration
@@ -27,9 +27,9 @@ from swarm_agent.model import times
 from swarm_agent.model.base import encode, encode_stored
 from swarm_agent.model.errors import BadRequest
 from swarm_agent.model.network import mtu, overlaps
-from swarm_agent.model.objects import Config, Network, Node, Secret, Service, ServiceStatus, Stored, Task
+from swarm_agent.model.objects import Config, Network, Node, Secret, Service, Stored, Task
 from swarm_agent.model.requests import NetworkCreateRequest
-from swarm_agent.model.service.extensions import DEPENDS_ON, read_duration
+from swarm_agent.model.service.extensions import read_duration
 from swarm_agent.model.specs import ConfigSpec, NodeSpec, SecretSpec, ServiceSpec, SwarmSpec, TaskSpec
 from swarm_agent.model.states import TaskState
 from swarm_agent.status.notifications import sending
@@ -189,33 +189,9 @@ def _has_runtime(spec: TaskSpec, filters: Filters) -> bool:
 
 
 def _with_status(encoded: bytes, view: View, service: Service) -> bytes:
-    """Append the running, desired and completed task counts to an encoded service. For jobs, only the current
-    iteration counts. Appending is much cheaper than encoding the service again."""
-    mode = service.spec.mode
-    tasks = view.find(Task, service_id=service.id)
-    if service.job_status is not None:
-        iteration = service.job_status.job_iteration.index
-        tasks = [task for task in tasks if task.job_iteration is not None and task.job_iteration.index == iteration]
-    states = [task.status.state for task in tasks]
-    if mode.replicated is not None:
-        desired = max((mode.replicated.replicas or 0) - finished_slots(service, tasks), 0)
-    elif mode.replicated_job is not None:
-        is_done = finished_slots(service, tasks) >= (mode.replicated_job.total_completions or 1)
-        desired = 0 if is_done else mode.replicated_job.max_concurrent or 0
-    else:
-        desired = sum([_is_desired(task) for task in tasks])
-    completed = states.count(TaskState.COMPLETE) if service.job_status is not None else 0
-    running = states.count(TaskState.RUNNING)
-    status = ServiceStatus(running_tasks=running, desired_tasks=desired, completed_tasks=completed)
+    """Append the task counts to an encoded service. That is much cheaper than encoding the service again."""
+    status = count_tasks(service, view.find(Task, service_id=service.id))
     return encoded[:-1] + b',"ServiceStatus":%b}' % encode_stored(status)
-
-
-def _is_desired(task: Task) -> bool:
-    """Whether a task of a global service or job should run, or still has to complete."""
-    wanted = task.desired_state
-    if wanted is TaskState.READY:  # it may wait for another service; 0/0 would look like success
-        return DEPENDS_ON in task.service_labels
-    return wanted is TaskState.RUNNING or (wanted is TaskState.COMPLETE and task.status.state is not TaskState.COMPLETE)
 
 
 def service_warnings(view: Reader, service: Service) -> list[str]:
@@ -228,9 +204,8 @@ async def create_service(context: Context) -> Response:
     spec = context.request.json(ServiceSpec)
     auth = context.request.headers.get("x-registry-auth", "")
     port = context.manager.gossip_port
-    shares = context.request.flag("shareRoutes")
     service = await context.store.update(
-        lambda tx: services.create_service(tx, spec, RNG, registry_auth=auth, gossip_port=port, shares_routes=shares)
+        lambda tx: services.create_service(tx, spec, RNG, registry_auth=auth, gossip_port=port)
     )
     warnings = service_warnings(context.store.view(), service)
     return json_response({"ID": service.id, "Warnings": warnings or None}, status=201)
@@ -261,7 +236,6 @@ async def update_service(context: Context) -> Response:
             registry_auth=request.headers.get("x-registry-auth", ""),
             registry_auth_from=request.query.get("registryAuthFrom", ""),
             gossip_port=context.manager.gossip_port,
-            shares_routes=request.flag("shareRoutes"),
             keeps_previous=request.flag("keepPrevious"),
         )
     )
@@ -331,6 +305,10 @@ async def _list(kind: SecretKind, context: Context) -> Response:
 async def _create(kind: SecretKind, context: Context) -> Response:
     request = context.request
     spec = request.json(SecretSpec) if kind is Secret else request.json(ConfigSpec)
+    if spec.name.endswith(".deploy-lock") and "swarm.deploy.holder" in spec.labels:
+        # Each command of release 0.10 that changes a stack begins with this config.
+        cause = "this cluster carries out releases itself, which the client of release 0.10 cannot ask for"
+        raise BadRequest(f"{cause}; nothing was changed", remedy="upgrade the command swarm, or the Ansible collection")
     if spec.templating is not None and request.version < (1, 37):
         version = show(request.version)
         raise BadRequest(f"{kind.KIND} templating is not supported on the specified API version: {version}")

@@ -74,11 +74,15 @@ class Rejection(Object, frozen=True):
 async def validate(context: Context) -> Response:
     """The rejections; none if all changes would be accepted."""
     proposals = context.request.json(Proposals)
-    changes = proposals.changes
-    if len(changes) > limits.PROPOSALS.most:
-        raise BadRequest(limits.refusal(limits.PROPOSALS, len(changes)))
+    if len(proposals.changes) > limits.PROPOSALS.most:
+        raise BadRequest(limits.refusal(limits.PROPOSALS, len(proposals.changes)))
+    await context.store.read()
+    return json_response(list_rejections(context, proposals, context.request.flag("warnings")))
+
+
+def list_rejections(context: Context, proposals: Proposals, with_warnings: bool = False) -> list[Rejection]:
+    changes, before = proposals.changes, context.store.view()
     grant = context.key.grant if context.key is not None else None
-    before = await context.store.read()
     unchanged, tx = context.store.draft(), context.store.draft()
     if proposals.preview is not None:
         if context.key is not None:
@@ -99,7 +103,7 @@ async def validate(context: Context) -> Response:
             problems = [reject(part=error.part, message=str(error))]
         uncreated.update(_list_created(change) if problems else ())
         found += dict.fromkeys(problems)
-    if context.request.flag("warnings"):
+    if with_warnings:
         rejected = {rejection.change for rejection in found}
         accepted = {position: change for position, change in enumerate(changes) if position not in rejected}
         for position, text in _warnings(before, tx if grant is None else DryRun(grant, tx), accepted):
@@ -108,7 +112,7 @@ async def validate(context: Context) -> Response:
             warn = partial(Rejection, change=max(accepted), warning=True)
             found += [warn(message=it, kind=LOST_GRANT.name) for it in writes.lost_privileges(grant, unchanged, tx)]
             found += [warn(message=it) for it in writes.list_lent_objects(grant, unchanged, tx)]
-    return json_response(found)
+    return found
 
 
 def _list_created(change: Proposal) -> list[str]:
@@ -163,7 +167,7 @@ def _try(tx: Tx, change: Proposal, gossip_port: int) -> list[Objection]:
     elif change.remove_service:
         services.remove_service(tx, change.remove_service)
     elif change.service is not None:
-        service = _declare(tx, _with_ids(tx, change.service), gossip_port)
+        service = _declare(tx, services.with_ids(tx, change.service), gossip_port)
         return list(objections(replace(new_task(service, "task", tx.now), slot=1), tx.all(Node)))
     else:
         raise BadRequest("a change needs one of Network, Secret, Config, Revive, Service and RemoveService")
@@ -177,19 +181,3 @@ def _declare(tx: Tx, spec: ServiceSpec, gossip_port: int) -> Service:
     new = services.update_service(tx, old.id, old.version.index, spec, RNG, gossip_port=gossip_port)
     # The allocator would free the ports that it no longer declares.
     return new if new.spec.endpoint_spec == old.spec.endpoint_spec else tx.update(replace(new, endpoint=Endpoint()))
-
-
-def _with_ids(tx: Tx, spec: ServiceSpec) -> ServiceSpec:
-    container = spec.task_template.container_spec
-    if container is None:
-        return spec
-    container = replace(
-        container,
-        secrets=[
-            replace(it, secret_id=it.secret_id or find(tx, Secret, it.secret_name).id) for it in container.secrets
-        ],
-        configs=[
-            replace(it, config_id=it.config_id or find(tx, Config, it.config_name).id) for it in container.configs
-        ],
-    )
-    return replace(spec, task_template=replace(spec.task_template, container_spec=container))

@@ -13,7 +13,7 @@ from swarm_agent.manager.control.backup_plans import Coverage
 from swarm_agent.manager.control.lookup import find_node
 from swarm_agent.manager.proofs import schedule
 from swarm_agent.manager.volumes import commands, listing, unmanaged
-from swarm_agent.manager.volumes.records import find_volume
+from swarm_agent.manager.volumes.records import find_volume, refuse_second_writer
 from swarm_agent.model.backup.backups import BackupState
 from swarm_agent.model.backup.offsite import OffsiteHealth
 from swarm_agent.model.backup.proofs import ProofHealth
@@ -33,7 +33,6 @@ from swarm_agent.store.view import Reader, View
 from .context import Context
 from .message import EMPTY, Response, json_response
 from .objects import RNG
-from .running_owner import refuse_second_writer
 
 
 async def list_volumes(context: Context) -> Response:
@@ -111,7 +110,7 @@ async def adopt(context: Context) -> Response:
     request = context.request.json(AdoptRequest)
 
     def write(tx: Tx) -> VolumeInfo:
-        refuse_second_writer(context, tx, context.term)
+        refuse_second_writer(tx, context.term, context.manager.liveness)
         return listing.describe(tx, former_data.adopt_volume(tx, context.term, request, RNG))
 
     return json_response(await context.store.update(write))

@@ -9,6 +9,7 @@ import itertools
 import random
 from collections.abc import Iterator
 
+import msgspec
 from msgspec.structs import replace
 
 from swarm_agent.access import previews
@@ -33,6 +34,7 @@ from swarm_agent.model.stack.deployments import (
     DeploymentBackup,
     DeploymentInputs,
     DeploymentResult,
+    Ending,
     KeptBlob,
     KeptService,
     ProjectSource,
@@ -43,6 +45,8 @@ from swarm_agent.model.times import parse_rfc3339
 from swarm_agent.model.volume.project_folders import images_of
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
+from swarm_client.resources.history import is_whole
+from swarm_client.resources.origins import parse_entry
 from swarm_client.rules.partial_commits import ONLY
 from swarm_client.rules.words import to_one_line
 
@@ -123,7 +127,7 @@ def find(view: Reader, id_: str) -> Deployment:
 
 
 def begin(tx: Tx, request: Beginning, rng: random.Random, *, tidies_others: bool = True) -> Deployment:
-    """An earlier entry that never ended has lost its client. Raises InvalidArgument, FailedPrecondition."""
+    """An earlier entry that never ended counts as interrupted. Raises InvalidArgument, FailedPrecondition."""
     validate_object_name(request.stack)
     previews.require_open(tx, request.stack)
     earlier = of_stack(tx, request.stack)
@@ -138,7 +142,7 @@ def begin(tx: Tx, request: Beginning, rng: random.Random, *, tidies_others: bool
     entry = Deployment(
         id=new_id(rng), stack=request.stack, number=number, user=user, commit=commit, restores=request.restores
     )
-    entry = _with_allowed(entry, request.allowed)
+    entry = _with_services(_with_allowed(entry, request.allowed), request)
     if earlier and earlier[-1].baseline is not None:
         entry = replace(entry, baseline=earlier[-1].baseline)
         tx.update(replace(find(tx, earlier[-1].id), baseline=None))
@@ -151,15 +155,12 @@ def begin(tx: Tx, request: Beginning, rng: random.Random, *, tidies_others: bool
     return tx.create(replace(entry, source=restored or (earlier[-1].source if earlier else None)))
 
 
-def note_allowed(tx: Tx, id_: str, allowed: dict[str, str]) -> None:
-    """Replace the waived findings of a running deployment. Raises NotFound, Conflict, BadRequest."""
-    tx.update(_with_allowed(find_running(tx, id_), allowed))
-
-
-def note_failed_images(tx: Tx, id_: str, images: list[str]) -> None:
-    """Raises NotFound, Conflict."""
-    kept = [image for image in images if len(image) <= 2 * _LONGEST][:MOST_BACKUPS]
-    tx.update(replace(find_running(tx, id_), failed_images=kept))
+def _with_services(entry: Deployment, request: Beginning) -> Deployment:
+    """Return the entry with what the files say about the services' way back. Raises BadRequest."""
+    facts = {"failure_actions": request.failure_actions, "base_images": request.base_images}
+    if len(encode([facts, request.smoke_tests])) > 2 * _LONGEST_INPUTS:
+        raise BadRequest(f"the facts about a deployment's services may have up to {2 * _LONGEST_INPUTS} bytes")
+    return replace(entry, smoke_tests=request.smoke_tests, **facts)
 
 
 def _with_allowed(entry: Deployment, allowed: dict[str, str]) -> Deployment:
@@ -223,19 +224,23 @@ def note_backup(tx: Tx, id_: str, request: DeploymentBackup) -> Deployment:
 
 def keep(id_: str, service: Service, tx: Tx) -> None:
     """Store a service with what it refers to. Raises NotFound, Conflict."""
-    joined = (tx.get(Network, it.target) for it in service.spec.task_template.networks)
-    entry = find_running(tx, id_)
-    note_outside_data(tx, entry.stack, service.spec)
-    kept = KeptService(
-        id=f"{entry.id}.{service.id}",
-        deployment_id=id_,
-        spec=service.spec,
-        blobs=list(dict.fromkeys(_blobs(tx, service.spec))),
-        networks={it.id: _request_for(it.spec) for it in joined if it is not None and it.is_overlay},
-        volumes=sorted(name for name in records.names_of(tx, service) if records.by_name(tx, name)),
-    )
+    note_outside_data(tx, find_running(tx, id_).stack, service.spec)
+    kept = describe_service(tx, id_, service)
     if tx.get(KeptService, kept.id) is None:
         tx.create(kept)
+
+
+def describe_service(view: Reader, owner_id: str, service: Service) -> KeptService:
+    """Return a service with what it refers to, for a deployment or a release."""
+    joined = (view.get(Network, it.target) for it in service.spec.task_template.networks)
+    return KeptService(
+        id=f"{owner_id}.{service.id}",
+        deployment_id=owner_id,
+        spec=service.spec,
+        blobs=list(dict.fromkeys(_blobs(view, service.spec))),
+        networks={it.id: _request_for(it.spec) for it in joined if it is not None and it.is_overlay},
+        volumes=sorted(name for name in records.names_of(view, service) if records.by_name(view, name)),
+    )
 
 
 def keep_again(id_: str, kept: KeptService, tx: Tx) -> None:
@@ -291,16 +296,25 @@ def _request_for(spec: NetworkSpec) -> NetworkCreateRequest:
     )
 
 
-def finish(
-    tx: Tx, id_: str, result: DeploymentResult, whole: bool = False, aftermath: Aftermath | None = None
-) -> Deployment:
+def was_whole(view: Reader, entry: Deployment) -> bool:
+    """Return whether the stack is known to have run no mix of two releases when an entry began."""
+    earlier = [it for it in of_stack(view, entry.stack) if it.number < entry.number]
+    return is_whole([parse_entry(msgspec.json.decode(encode(it))) for it in earlier])
+
+
+def reopen(tx: Tx, id_: str, baseline: Baseline | None) -> None:
+    """Take back the success of a stack's last entry. Raises NotFound."""
+    _drop_contents(tx, replace(find(tx, id_), result=DeploymentResult.RUNNING, aftermath=None, baseline=baseline))
+
+
+def finish(tx: Tx, id_: str, ending: Ending) -> Deployment:
     """A deployment that repeats the one before takes its place among the kept ones. Raises NotFound, Conflict."""
-    if result is DeploymentResult.RUNNING:
-        raise BadRequest("running is not a valid final result of a deployment")
-    whole = whole and result not in RESTORABLE
+    result, aftermath = ending.result, ending.aftermath
+    whole = ending.whole and result not in RESTORABLE
     is_possible = result in RESTORABLE if aftermath is Aftermath.MIXED else result in UNFINISHED
     aftermath = aftermath if is_possible else None
-    ended = replace(find_running(tx, id_), result=result, whole=whole, aftermath=aftermath)
+    ended = replace(find_running(tx, id_), result=result, whole=whole, aftermath=aftermath, reason=ending.reason)
+    ended = replace(ended, failed_images=[it for it in ending.failed_images if len(it) <= 2 * _LONGEST][:MOST_BACKUPS])
     ended = replace(ended, baseline=_hand_on_baseline(ended), site=None)
     ended = replace(ended, evidence=_collect_evidence(tx, ended) | ended.evidence)
     before = [it for it in of_stack(tx, ended.stack) if it.number < ended.number]
@@ -351,12 +365,17 @@ def read_specs(view: Reader, deployment: Deployment) -> dict[str, ServiceSpec]:
     return {it.spec.name: it.spec for it in view.find(KeptService, deployment_id=deployment.id)}
 
 
-def _drop_contents(tx: Tx, deployment: Deployment) -> Deployment:
-    for kept in tx.find(KeptService, deployment_id=deployment.id):
+def drop_kept_services(tx: Tx, owner_id: str) -> None:
+    """Delete the services of a deployment or a release, with the secrets and configs that only they have."""
+    for kept in tx.find(KeptService, deployment_id=owner_id):
         tx.delete(KeptService, kept.id)
         for blob in kept.blobs:
             if tx.get(Retired, blob.id) and not tx.find(KeptService, blob_id=blob.id):
                 tx.delete(Retired, blob.id)
+
+
+def _drop_contents(tx: Tx, deployment: Deployment) -> Deployment:
+    drop_kept_services(tx, deployment.id)
     return tx.update(replace(deployment, kept=False, images=[]))
 
 

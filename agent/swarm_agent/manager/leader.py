@@ -39,12 +39,13 @@ from .proofs.loop import ProofLoop
 from .raft_roster import RaftRoster
 from .reconcile.key_loop import Clock
 from .reconcile.single_loop import BackgroundLoop
+from .releases.look import Surroundings
+from .releases.loop import ReleaseLoop
 from .root_rotation import RootRotation
 from .routes import answer_check_orders
 from .routes import table as route_table
 from .routes.certificate_loop import CertificateLoop
 from .routes.routers import RouterStates
-from .routes.site_checks import SiteChecks
 from .scheduler.core import Scheduler
 from .variable_expiry import VariableSweeper
 from .volumes import orders as volume_orders
@@ -73,7 +74,7 @@ class Leader:
     `rng`: id source (`random.SystemRandom()`). `clock`: wall clock in ns since the epoch. `liveness(node_id)`: gossip's
     verdict (True alive, False dead, None unknown). `raft`: None for a store without it.
     `restart` asks the manager to replace this object with a new one. `dispatcher` serves node sessions, and
-    explains `booting_until`.
+    explains `booting_until`. `api_socket` leads to this host's agent.
     """
 
     def __init__(
@@ -88,12 +89,13 @@ class Leader:
         keys_settled: KeysSettled = lambda keys, nodes: False,
         restart: Callable[[], None] = lambda: None,
         booting_until: float = 0.0,
+        api_socket: str = "",
     ) -> None:
         self._store, self._raft = store, raft
         self.dispatcher = Dispatcher(
             store, clock=clock, liveness=liveness, gossip_port=gossip_port, feeds=FEEDS, booting_until=booting_until
         )
-        self.site_checks = SiteChecks(store, self.dispatcher.reports)
+        around = Surroundings(rng, self.dispatcher.reports, gossip_port, liveness)
         # Tasks pass through the loops in this order. Only the first must start before the others.
         self._loops: list[BackgroundLoop | Orchestrator] = [
             ClockRepair(store, clock=clock, restart=restart),
@@ -111,7 +113,7 @@ class Leader:
             EncryptionSwitch(store),
             CertificateLoop(store, clock=clock),
             RouterStates(store, self.dispatcher.reports),
-            self.site_checks,
+            ReleaseLoop(store, around, clock=clock, api_socket=api_socket),
             BackupLoop(store, self.dispatcher.reports, clock=clock, rng=rng),
             StateSaver(store, clock=clock),
             ProofLoop(store, self.dispatcher.reports, clock=clock, rng=rng),

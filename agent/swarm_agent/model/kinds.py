@@ -26,9 +26,10 @@ from .service.depends_on import STACK
 from .service.ends import EndRecord
 from .service.runs import is_run
 from .stack.access import AccessKey
-from .stack.deployments import Deployment, KeptService, Retired
+from .stack.deployments import Deployment, DeploymentResult, KeptService, Retired
 from .stack.logs import LogPurge
 from .stack.previews import Preview, PreviewSetup
+from .stack.releases import Release, ReleaseStep
 from .stack.variables import Variable, VariableExpiry, VariableRecord
 from .volume.volume_labels import mounts_of
 from .volume.volumes import HostVolumes, Volume
@@ -144,9 +145,22 @@ KINDS: dict[Kind, Traits] = {
         listed=False,
     ),
     Deployment: Traits(
-        indexes={"stack": lambda one: (one.stack,), "probed": lambda one: ("yes",) if one.is_probed else ()},
+        indexes={
+            "stack": lambda one: (one.stack,),
+            "probed": lambda one: ("yes",) if one.is_probed else (),
+            "running": lambda one: ("yes",) if one.result is DeploymentResult.RUNNING else (),
+        },
         listed=False,
     ),
+    Release: Traits(
+        indexes={
+            "stack": lambda release: (release.stack,),
+            "open": lambda release: (release.stack,) if release.is_open else (),
+            "active": lambda release: ("yes",) if release.is_active else (),
+        },
+        listed=False,
+    ),
+    ReleaseStep: Traits(indexes={"release_id": lambda step: (step.release_id,)}, listed=False),
     KeptService: Traits(
         indexes={
             "deployment_id": lambda kept: (kept.deployment_id,),
@@ -191,7 +205,9 @@ BOUNDS: dict[Kind, str] = {
     ImageTag: "one for each tag of a service, and for 30 days after its last check (status/tag_checks.py)",
     ProofState: "one for each volume with backups (manager/proofs/loop.py)",
     Deployment: "the newest of each stack, and of few stacks without services (manager/history.py)",
-    KeptService: "the services of a stack's last successful deployments (manager/history.py)",
+    Release: "the newest of each stack, until an hour after its end (manager/releases/loop.py)",
+    ReleaseStep: "model/limits.py, until its release ends (manager/releases/records.py)",
+    KeptService: "the services of a stack's last successful deployments and of its release (manager/history.py)",
     Retired: "it goes with the last kept service that needs it (manager/history.py)",
     ImageRecord: "one for each image of a service or a kept deployment (manager/images/loop.py)",
     AlertReceiver: "one for each configured address (status/notifications/notifier.py)",

@@ -105,6 +105,7 @@ POOLS = Limit("default address pools", 1_000)
 
 REQUEST_HEAD = Limit("head of an API request", 256 * KIB, "bytes")
 REQUEST_BODY = Limit("body of an API request that the cluster answers", 8 * MIB, "bytes")
+RELEASE_STEPS = Limit("steps of one release", 5_000)
 PROPOSALS = Limit("changes that one request validates", 2_500)
 KEY_CONNECTIONS = Limit("connections of an access key to one manager", 256)
 
@@ -124,7 +125,7 @@ ALL: dict[str, tuple[Limit, ...]] = {
     "Cluster settings": (HISTORY, HEARTBEAT, SNAPSHOT_INTERVAL, OLD_SNAPSHOTS, SLOW_FOLLOWERS, TICKS, POOLS),
     "All objects": (DNS_NAME, OBJECT_NAME, SECRET_DATA, CONFIG_DATA, SPEC_SIZE, LABELS, ENTRIES, TEXT, NUMBER),
     "Images from a local builder": (UPLOAD, LAYERS, IMAGE_CONFIGURATION),
-    "Requests": (REQUEST_HEAD, REQUEST_BODY, PROPOSALS, KEY_CONNECTIONS),
+    "Requests": (REQUEST_HEAD, REQUEST_BODY, PROPOSALS, RELEASE_STEPS, KEY_CONNECTIONS),
 }  # fmt: skip
 
 ADJUSTABLE = {limit.label: limit for group in ALL.values() for limit in group if limit.label}

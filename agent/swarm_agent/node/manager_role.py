@@ -26,7 +26,6 @@ from swarm_agent.manager.dispatcher.dispatcher import Dispatcher
 from swarm_agent.manager.events import History
 from swarm_agent.manager.leader import KeysSettled, Leader
 from swarm_agent.manager.raft_roster import UNREACHABLE, can_remove
-from swarm_agent.manager.routes.site_checks import SiteChecks
 from swarm_agent.model.errors import (
     MANAGER_NOT_READY,
     ClusterError,
@@ -99,6 +98,7 @@ class ManagerRole:
     gossip_port: int = DEFAULT_GOSSIP_PORT
     on_dismissed: Callable[[ManagerPosition], None] = lambda other: None  # see dismissal.py
     follows_boot: bool = False  # whether the host has booted since the last agent ran
+    api_socket: str = ""  # of this host's agent
 
     def __post_init__(self) -> None:
         self.node_id, self.cluster_id = self.state.node_id, self.state.cluster_id
@@ -140,13 +140,6 @@ class ManagerRole:
     def dispatcher(self) -> Dispatcher | None:
         """The dispatcher; None unless this manager leads."""
         return self._leader.dispatcher if self._leader is not None else None
-
-    @property
-    def site_checks(self) -> SiteChecks:
-        """Raises NoLeader unless this manager leads."""
-        if self._leader is None:
-            raise NoLeader
-        return self._leader.site_checks
 
     @property
     def leader_addr(self) -> str:
@@ -313,6 +306,7 @@ class ManagerRole:
             gossip_port=self.gossip_port,
             restart=self._restart_loops,
             booting_until=self._booting_until,
+            api_socket=self.api_socket,
         )
         await leader.start()
         self._leader = leader

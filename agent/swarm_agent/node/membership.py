@@ -252,6 +252,7 @@ def _new_manager_role(host: Host, node: LocalNode, plane: DataPlane, renewal: Re
         gossip_port=host.settings.gossip_port,
         on_dismissed=host.on_dismissed,
         follows_boot=node.follows_boot,
+        api_socket=str(host.settings.socket),
     )
 
 

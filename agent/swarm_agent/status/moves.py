@@ -1,6 +1,6 @@
 """The moves of Compose projects that no client continues, as problems. The project's site may be down.
 
-A client keeps a move's record in the config STACK.move-NUMBER, and renews the config STACK.deploy-lock while it works.
+A client keeps a move's record in the config STACK.move-NUMBER, and renews the config STACK.move-lock while it works.
 """
 
 from __future__ import annotations
@@ -9,11 +9,14 @@ import re
 from collections.abc import Iterator
 
 from swarm_agent.model.objects import Config
+from swarm_agent.model.times import SECOND, parse_rfc3339
 from swarm_agent.store.view import Reader
+from swarm_client.rules.locks import name_lock
 
-from .releases import is_locked
+from .releases import is_releasing
 from .schema import Problem
 
+_LOCK_EXPIRY = 30 * SECOND
 _RECORD = re.compile(r"(.+)\.move-\d+")
 
 
@@ -24,7 +27,8 @@ def find_problems(view: Reader, now: int) -> Iterator[Problem]:
         if not config.spec.labels and (found := _RECORD.fullmatch(config.spec.name)):
             records.setdefault(found[1], []).append(config.spec.name)
     for stack, names in records.items():
-        if is_locked(view, stack, now):
+        locks = view.find(Config, name=name_lock(stack))
+        if is_releasing(view, stack) or any(now - parse_rfc3339(it.updated_at) < _LOCK_EXPIRY for it in locks):
             continue
         text = "its move from Compose is unfinished"
         reason = f"deploy it again; to stay with Compose, run swarm docker config rm {' '.join(sorted(names))}"

@@ -10,7 +10,7 @@ from swarm_agent.model.stack.previews import Preview
 from swarm_agent.store.view import Reader
 from swarm_client.rules.preview_names import read_stack
 
-from .releases import describe_ending, is_locked
+from .releases import describe_ending, is_releasing
 from .schema import PreviewRow, Problem
 from .services import summarize
 
@@ -29,7 +29,7 @@ def judge_health(view: Reader, preview: Preview, now: int) -> tuple[str, str]:
     """Return a preview's health as one word, and its problem or "". `now`: nanoseconds since the epoch."""
     if preview.is_removed:
         return "removed", ""
-    if is_locked(view, preview.id, now):
+    if is_releasing(view, preview.id):
         return "deploying", ""
     services = history.services_of(view, preview.id)
     # The removal of a stuck migration does not deploy the branch.

@@ -9,33 +9,31 @@ from msgspec.structs import replace
 
 from swarm_agent.manager import history
 from swarm_agent.manager.leftovers import list_changed_services
-from swarm_agent.model.objects import Config, Service
+from swarm_agent.model.objects import Service
 from swarm_agent.model.service.depends_on import STACK
 from swarm_agent.model.service.extensions import follows_compose
 from swarm_agent.model.specs import ServiceSpec, TaskSpec
 from swarm_agent.model.stack.deployments import Aftermath, Deployment, DeploymentResult
+from swarm_agent.model.stack.releases import Release
 from swarm_agent.model.times import SECOND, parse_rfc3339
 from swarm_agent.store.view import Reader
 from swarm_client.rules.job_labels import describe_left_job
-from swarm_client.rules.locks import name_lock
 from swarm_client.rules.partial_commits import ONLY
 
 from .schema import DeploymentRow, Problem, ServiceRow
 
 SUSPECT_PERIOD = 24 * 3600 * SECOND
 """How long a deployment is the likely cause when tasks fail."""
-_LOCK_EXPIRY = 30 * SECOND
 
 
-def is_locked(view: Reader, stack: str, now: int) -> bool:
-    """Return whether a client still renews the stack's lock."""
-    return any(now - parse_rfc3339(it.updated_at) < _LOCK_EXPIRY for it in view.find(Config, name=name_lock(stack)))
+def is_releasing(view: Reader, stack: str) -> bool:
+    return bool(view.find(Release, open=stack))
 
 
 def find_problems(view: Reader, newest: Iterable[DeploymentRow], now: int) -> Iterator[Problem]:
     """Yield a problem for each Compose project that a failed or interrupted deployment has not left as it was."""
     for row in (it for it in newest if it.result not in history.RESTORABLE or ONLY in it.commit):
-        if is_locked(view, row.stack, now):
+        if is_releasing(view, row.stack):
             continue
         found = _describe_failures(view, history.list_releases(view, row.stack))
         if found and history.services_of(view, row.stack):
@@ -91,7 +89,7 @@ def find_left_jobs(view: Reader, rows: Iterable[ServiceRow], now: int) -> Iterat
     for row in (it for it in rows if it.stack and it.mode.endswith("-job") and it.running > it.completed):
         job = view.get(Service, row.id)
         entry = history.find_starter(view, job) if job is not None else None
-        if entry is None or (entry.result is DeploymentResult.RUNNING and is_locked(view, row.stack, now)):
+        if entry is None or (entry.result is DeploymentResult.RUNNING and is_releasing(view, row.stack)):
             continue
         command = f"`swarm down -p {row.stack} {row.name.removeprefix(f'{row.stack}_')}`"
         text = f"it still runs, although deployment {entry.number} has ended"

@@ -15,8 +15,9 @@ from swarm_client.compose.nodes import Findings
 from swarm_client.deploy import run
 from swarm_client.deploy.changes import Plan
 from swarm_client.deploy.data.backup_plans import describe_backup
-from swarm_client.deploy.deployment import Deployment, Outcome
+from swarm_client.deploy.deployment import Deployment
 from swarm_client.deploy.desired import Desired, assemble_options
+from swarm_client.deploy.outcome import Outcome
 from swarm_client.deploy.plan.selection import select_services
 from swarm_client.deploy.progress import Status
 from swarm_client.project.building import Building
@@ -71,10 +72,12 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     for side in ("task", "project"):
         summary = f"if a task and the project have both changed this file or folder, keep the {side}'s version"
         parser.add_argument(f"--keep-{side}", action="append", default=[], metavar="PATH", help=summary)
+    add("--wait-for-watch", help="also wait for the minutes after the release, in which the cluster may roll it back")
     add_timeout(parser)
     add_json(parser)
     parser.set_defaults(
-        interrupted="Updates that have started continue in the cluster; run the command again to finish the deployment."
+        interrupted="A release that has begun continues in the cluster. Repeat the command to follow it, "
+        "or take it back with `swarm cancel`."
     )
 
 
@@ -162,8 +165,8 @@ class _Terminal:
     losses: LossNews
     plans: list[Plan] = field(default_factory=list)
 
-    def show_lock_holder(self, holder: str) -> None:
-        self.output.heading(f"Waiting: {holder}")
+    def show_wait(self, other: str) -> None:
+        self.output.heading(f"Waiting: {other}")
 
     def show_plan(self, plan: Plan) -> None:
         self.print_plan(plan)

@@ -17,16 +17,17 @@ from swarm_client.deploy.data import writes
 from swarm_client.deploy.deployed import plan_down
 from swarm_client.deploy.desired import prefix_service
 from swarm_client.deploy.plan.downgrades import list_unrecorded_images
+from swarm_client.deploy.rollout.following import REMOVE
 from swarm_client.operations.maintenance import read_maintenance
 from swarm_client.project.plan_text import format_plan
 from swarm_client.resources import history, survey
-from swarm_client.resources.origins import Origin, limit_origin
+from swarm_client.resources.origins import Origin, limit_origin, make_beginning
 from swarm_client.resources.stack_variables import list_variables
 from swarm_client.rules.grants import LOST_GRANT
 from swarm_client.rules.variable_expiry import EXPIRY_NOTICE
 from swarm_client.rules.words import format_count
 
-from .changing import Changing
+from .changing import CONTINUES, Changing, replanning
 from .known import check_name
 from .stack import Stack
 
@@ -41,9 +42,10 @@ def add_commands(commands: Commands) -> None:
     add("-y", "--yes", help="do not ask for confirmation, even if data outside of named volumes will be lost")
     add("-v", "--volumes", help=argparse.SUPPRESS)
     add_timeout(parser)
-    parser.set_defaults(interrupted="Run the command again to remove the rest.")
+    parser.set_defaults(interrupted=CONTINUES)
 
 
+@replanning
 def down(session: Session, options: argparse.Namespace, output: Output) -> None:
     """Remove the project's services, networks, secrets and configs, and wait until its tasks have ended.
 
@@ -55,7 +57,7 @@ def down(session: Session, options: argparse.Namespace, output: Output) -> None:
     stack = Stack(session)
     if options.forget:
         caller.require_administrator(stack.client, "`swarm down --forget`", "leave out --forget")
-    changing = Changing(session, stack, lock=not options.dry_run)
+    changing = Changing(session, stack, options.dry_run)
     named = stack.services(options.services, runs=True) if options.services else []
     state, plan = changing.state, plan_down(changing.state, named)
     if not plan.changes:
@@ -98,11 +100,9 @@ def down(session: Session, options: argparse.Namespace, output: Output) -> None:
     is_final = options.forget or (leaving and not any(entry.kept for entry in state.history))
     if is_final and not losses:
         ask_on_terminal("No rollback can undo this. Continue?", options.yes)
-    recording = changing.recorded("removed", limit_origin(Origin(), only)) if leaving else contextlib.nullcontext()
-    with recording as recorder:
-        if recorder is not None:
-            recorder.failed_images = list_unrecorded_images(state, leaving)
-        changing.apply(plan)
+    if plan.changes:
+        entry = make_beginning(stack.name, limit_origin(Origin(), only), {}) if leaving else None
+        changing.apply(plan, REMOVE, entry=entry, failed_images=list_unrecorded_images(state, leaving))
     if not only and (leaving or not state.services):  # afterwards, `docker compose down -v` cannot delete the volumes
         survey.await_release(stack.client, stack.name, options.timeout)
     if options.forget:

@@ -17,8 +17,8 @@ from swarm_client.api import caller
 from swarm_client.api.errors import ClientError
 from swarm_client.compose.env_import import read_imported_values
 from swarm_client.compose.finding import find_working_folder
-from swarm_client.deploy.rollout.lock import identify_user
 from swarm_client.resources import variable_history
+from swarm_client.resources.origins import identify_user
 from swarm_client.resources.stack_variables import (
     Changes,
     Stored,

@@ -10,8 +10,8 @@ from swarm_cli.session import Session
 from swarm_client.api.errors import convert_error
 from swarm_client.api.schema import MaintenanceStatus, RouteList
 from swarm_client.api.waits import explain_wait
-from swarm_client.deploy.rollout.lock import identify_user
 from swarm_client.operations import maintenance
+from swarm_client.resources.origins import identify_user
 from swarm_client.resources.routes import read_routes
 from swarm_client.rules.pages import decode_page
 

@@ -9,7 +9,7 @@ from swarm_client.api.errors import ClientError
 from swarm_client.deploy.deployed import plan_restart
 from swarm_client.resources.jobs import is_scheduled
 
-from .changing import Changing
+from .changing import CONTINUES, Changing, replanning
 from .stack import Stack
 
 
@@ -19,9 +19,10 @@ def add_commands(commands: Commands) -> None:
     add_timeout(parser)
     add_allow(parser, drop_writes="writes")
     add_needless(parser, "--no-deps")
-    parser.set_defaults(interrupted="Restarts that have started continue in the cluster.")
+    parser.set_defaults(interrupted=CONTINUES)
 
 
+@replanning
 def restart(session: Session, output: Output, services: list[str]) -> None:
     """Replace tasks as an update does, and wait for the new ones. A job runs again only if you name it.
 

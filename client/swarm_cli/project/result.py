@@ -11,7 +11,7 @@ from swarm_cli.output import Output
 from swarm_client.api.answers import Json
 from swarm_client.deploy import changes
 from swarm_client.deploy.data.project_folders import format_folder
-from swarm_client.deploy.deployment import Outcome
+from swarm_client.deploy.outcome import Outcome
 from swarm_client.deploy.plan.restarts import predict_restart
 from swarm_client.project.plan_text import diff_variables
 
@@ -62,7 +62,7 @@ def _document(report: Report) -> Json:
         "Commit": report.commit,
         "Restores": report.restores,
         "Plan": [_change(it) for it in (*builds, *outcome.plan.changes)],
-        "Changed": bool(outcome.done),
+        "Changed": outcome.is_changed,
         "Services": [
             {
                 "Name": short,

@@ -8,6 +8,7 @@ from swarm_cli.arguments import Commands, add_allow, add_timeout, add_verb
 from swarm_cli.session import Session
 from swarm_client.api.errors import ClientError
 
+from .changing import CONTINUES, replanning
 from .scaling import Scaling
 
 
@@ -22,9 +23,7 @@ def add_commands(commands: Commands) -> None:
     )
     add_timeout(parser)
     add_allow(parser, drop_writes="writes")
-    parser.set_defaults(
-        interrupted="Changes that have started continue in the cluster; run the command again to finish."
-    )
+    parser.set_defaults(interrupted=CONTINUES)
 
 
 def _count(text: str) -> tuple[str, int]:
@@ -34,6 +33,7 @@ def _count(text: str) -> tuple[str, int]:
     return name, int(number)
 
 
+@replanning
 def scale(session: Session, counts: list[tuple[str, int]]) -> None:
     """Set the replicas of services, and wait until they run.
 

@@ -1,10 +1,10 @@
-"""What `stop`, `start` and `scale` share: they change only replicas, under the stack's lock and outside its history."""
+"""What `stop`, `start` and `scale` share: they change only replicas, outside the stack's history."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import replace
-from functools import cached_property
+from functools import cached_property, partial
 
 from swarm_cli.session import Session
 from swarm_client.api.errors import ClientError
@@ -19,10 +19,11 @@ from swarm_client.deploy.data.backup_plans import list_covered
 from swarm_client.deploy.desired import prefix_service
 from swarm_client.deploy.kept import as_deployed
 from swarm_client.deploy.progress import ENDED, WITH_REQUESTS, read_grace_seconds
-from swarm_client.deploy.rollout.rolling import POLL
+from swarm_client.deploy.rollout.steps import describe_stop
 from swarm_client.deploy.scaling import plan_scale, read_replicas
 from swarm_client.operations.volume_restore import refuse_mix
 from swarm_client.project.plan_text import format_plan
+from swarm_client.resources.history import read_deployed_services
 
 from .changing import Changing
 from .stack import Stack
@@ -31,10 +32,10 @@ from .stack import Stack
 class Scaling:
     """The methods raise ClientError."""
 
-    def __init__(self, session: Session, stack: Stack | None = None, changing: Changing | None = None) -> None:
+    def __init__(self, session: Session) -> None:
         self._output, self._timeout = session.output, session.options.timeout
-        self.stack = stack or Stack(session)
-        self._changing = changing or Changing(session, self.stack)
+        self.stack = Stack(session)
+        self._changing = Changing(session, self.stack)
         self.state = self._changing.state
 
     def named(self, names: list[str]) -> list[str]:
@@ -46,7 +47,7 @@ class Scaling:
     def deployed(self) -> dict[str, ServiceSpec]:
         """The specs of the last kept deployment."""
         kept = [entry for entry in self.state.history if entry.kept]
-        services = as_deployed(self.stack.client, self.state, kept[-1]) if kept else {}
+        services = as_deployed(partial(read_deployed_services, self.stack.client), self.state, kept[-1]) if kept else {}
         return {self.state.to_short_name(name): service["Spec"] for name, service in services.items()}
 
     def run(self, heading: str, counts: Mapping[str, int], allow_mix: bool = False) -> None:
@@ -59,37 +60,22 @@ class Scaling:
         if not allow_mix:
             refuse_mix(self.stack.client, self._list_starting_volumes(plan))
         self._output.diff(format_plan(plan))
-        self._stop(plan, [short for short in plan.needs if not counts[short]])
+        stopping = [short for short in reversed(plan.needs) if not counts[short]]  # each before what it depends on
+        stops = [describe_stop(plan.services[short]) for short in stopping if short in plan.services]
         running = {short: needs for short, needs in plan.needs.items() if counts[short]}
         changes = [change for short, change in plan.services.items() if short in running]
-        self._changing.apply(replace(plan, changes=list(changes), needs=running))
+        self._changing.apply(replace(plan, changes=list(changes), needs=running), first_steps=stops)
+        for short in (it for it in stopping if it not in plan.services and self._await_surplus(it, 0)):
+            self._output.line(f"{short} is stopped")
         for change in filter(_shrinks, changes):
             self._await_surplus(change.short, counts[change.short])
         self._changing.warn_of_kills()
-
-    def stop_services(self, plan: Plan) -> None:
-        """Carry out a checked plan that gives its services no replicas."""
-        self._stop(plan, list(plan.needs))
 
     def _list_starting_volumes(self, plan: Plan) -> list[str]:
         """Return the managed volumes of the stopped services that get replicas."""
         starting = [it for it in plan.services.values() if it.after["replicas"] and not it.before["replicas"]]
         names = {name for change in starting for name in list_covered(change.spec)}
         return [it["Name"] for it in self.state.volumes if it["Name"] in names]
-
-    def _stop(self, plan: Plan, due: list[str]) -> None:
-        """`due` is in the order of the starts, so each service ends before what it depends on."""
-        try:
-            while due:
-                short = due.pop()
-                if change := plan.services.get(short):
-                    self._changing.send(change)
-                if self._await_surplus(short, 0):
-                    self._output.line(f"{short} is stopped")
-        except ClientError as error:
-            if left := ", ".join(sorted(short for short in due if short in plan.services)):
-                raise ClientError(f"{error}\nnot stopped: {left}", remedy="run the command again") from None
-            raise
 
     def _check(self, plan: Plan) -> None:
         shrinking = [change.current for change in plan.services.values() if change.current and _shrinks(change)]
@@ -102,7 +88,7 @@ class Scaling:
         """A task may write until its host reports its end. Returns False if only hosts that are down owe that."""
         service, is_told = self.state.services[self.state.to_full_name(short)], False
         timeout = self._timeout + WITH_REQUESTS * read_grace_seconds(service["Spec"]["TaskTemplate"])
-        for waited in poll(timeout, POLL):
+        for waited in poll(timeout):
             tasks = self.stack.tasks([service])
             alive = [task for task in tasks if task["Status"]["State"] not in ENDED]
             ending = [task for task in alive if not count or task["DesiredState"] == "remove"]

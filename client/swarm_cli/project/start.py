@@ -8,6 +8,7 @@ from swarm_cli.session import Session
 from swarm_client.api.errors import ClientError
 from swarm_client.deploy.scaling import choose_start_counts
 
+from .changing import CONTINUES, replanning
 from .scaling import Scaling
 
 
@@ -16,9 +17,10 @@ def add_commands(commands: Commands) -> None:
     add_services(parser)
     add_timeout(parser)
     add_allow_mix(parser, "start even if only some of the volumes that are backed up together were restored")
-    parser.set_defaults(interrupted="Run the command again to start the rest.")
+    parser.set_defaults(interrupted=CONTINUES)
 
 
+@replanning
 def start(session: Session, output: Output, services: list[str], allow_mix: bool = False) -> None:
     """Start stopped services and their dependencies with the last deployed number of replicas. Wait until they run.
 

@@ -10,6 +10,7 @@ from swarm_client.api.parts import labels_of
 from swarm_client.deploy.desired import RUN_STACK
 from swarm_client.deploy.scaling import list_active_services, read_replicas
 
+from .changing import CONTINUES, replanning
 from .scaling import Scaling
 
 
@@ -18,9 +19,10 @@ def add_commands(commands: Commands) -> None:
     add_services(parser)
     add_timeout(parser)
     add_allow(parser, drop_writes="writes")
-    parser.set_defaults(interrupted="Run the command again to stop the rest.")
+    parser.set_defaults(interrupted=CONTINUES)
 
 
+@replanning
 def stop(session: Session, output: Output, services: list[str]) -> None:
     """Scale services to 0, in reverse dependency order, and wait until their tasks have ended.
 

@@ -2,6 +2,7 @@
 
 import asyncio
 from collections import defaultdict
+from functools import partial
 from types import SimpleNamespace
 
 from msgspec.structs import replace
@@ -14,6 +15,7 @@ from swarm_agent.images import registries
 from swarm_agent.manager.control import levels
 from swarm_agent.manager.control.cluster import complete_spec
 from swarm_agent.manager.leader import Leader
+from swarm_agent.manager.releases import loop as release_loop
 from swarm_agent.manager.routes.probe import NameCheck, NameVerdict
 from swarm_agent.model.errors import NoLeader
 from swarm_agent.model.ids import new_id
@@ -31,6 +33,7 @@ from tests.sim import volume_world
 from tests.sim.virtual_time import clock
 from tests.unit.api import kit
 
+from .blocking import run_blocking
 from .engines import Engines
 from .hosts import Host
 from .programs import Programs
@@ -39,6 +42,7 @@ from .publisher import Publisher
 from .site import Site
 
 KEY = "ci"
+OWN_SOCKET = "/simulated/own.sock"  # the leader's way to its own agent
 ELECTION = 2  # seconds
 
 
@@ -75,6 +79,7 @@ class Cluster(volume_world.World):
         self.door, self.key_door = SimulatedDoor(node, engine, None), KeyDoor(node, engine, None)
         self.door.engines = engines
         patch.setattr(EngineHttp, "open", lambda *call, **options: engines.open(*call, **options))
+        patch.setattr(release_loop, "ask_in_thread", lambda inquiry, client: run_blocking(partial(inquiry, client)))
         patch.setattr(registries, "resolve_tag", self.publisher.resolve_tag)
         patch.setattr(probes, "send_request", self.site.probe)
         patch.setattr(NameCheck, "check", lambda *_: asyncio.sleep(0, NameVerdict()))  # it would ask DNS
@@ -117,9 +122,16 @@ class Cluster(volume_world.World):
         return host
 
     async def lead(self):
-        leader = Leader(self.store, rng=self.rng, clock=clock, liveness=self._is_alive, keys_settled=lambda *_: True)
+        leader = Leader(
+            self.store,
+            rng=self.rng,
+            clock=clock,
+            liveness=self._is_alive,
+            keys_settled=lambda *_: True,
+            api_socket=OWN_SOCKET,
+        )
         await leader.start()
-        self._loops, self.dispatcher, self._manager.site_checks = [leader], leader.dispatcher, leader.site_checks
+        self._loops, self.dispatcher = [leader], leader.dispatcher
 
     async def elect(self):
         """Replace the leader. Until the next one leads, the store refuses all reads and writes."""

@@ -16,8 +16,6 @@ Each exception says why the product is right there.
 import re
 from dataclasses import dataclass
 
-from swarm_client.deploy.rollout.lock import EXPIRY
-
 from .programs import SLOW_START
 from .project import PAGES, STACK, Flaw
 from .sight import Sight
@@ -226,8 +224,7 @@ class StackRules:
                 self._has_returned = self._was_calm and act.before.has_all_hosts and "/" in after.pages
                 # Without a health check, nothing tells a wrong port from a slow start.
                 if self._project.healthcheck and "/" in act.before.pages and can_serve(home, after.schema):
-                    waited = EXPIRY if "has been deploying" in act.result.text else 0  # for a dead client's lock
-                    longest = LONGEST_OUTAGE + count_start_seconds(after) + waited
+                    longest = LONGEST_OUTAGE + count_start_seconds(after)
                     require(act.outage <= longest, 7, "a broken release served for long", f"{act.outage:.0f} s")
         # A release whose own migration does not complete never starts, so there is nothing to go forward to.
         elif can_serve(proxy | wanted, after.schema) and has_migrated:

@@ -1,13 +1,12 @@
 """The user of one sequence: keeps the project's files, runs commands, and has each of them judged."""
 
 import asyncio
-import itertools
 import json
 
 from swarm_agent.manager.predicates import ACTIVE, update_state
 from swarm_agent.model.objects import Service
+from swarm_agent.model.stack.releases import Release
 from swarm_agent.model.times import SECOND
-from swarm_client.deploy.rollout.lock import EXPIRY
 
 from .project import STACK, Flaw, Version
 from .rules import Act, ServiceRules, StackRules, list_advice, require
@@ -67,6 +66,7 @@ class User:
         running = asyncio.ensure_future(command)
         await asyncio.wait([running], timeout=LONGEST_COMMAND)
         require(running.done(), 7, "a command does not end")
+        await self.await_releases(stack)
         seconds = {visit.time // SECOND for visit in cluster.site.failures[failures:] if visit.path in before.pages}
         act = Act(before, running.result(), look(cluster, stack), len(seconds))
         self.advice = list_advice(act.result.error)
@@ -76,12 +76,18 @@ class User:
             cluster.killed_migrations.clear()
         return act
 
+    async def await_releases(self, stack=STACK):
+        """Wait until the cluster has ended the release of a client that has gone."""
+        for _second in range(LONGEST_COMMAND):
+            if not self.cluster.view.find(Release, open=stack):
+                return
+            await asyncio.sleep(1)
+        require(False, 7, "a release does not end")
+
     async def rest(self):
         """Wait until the cluster has done what it can do alone, and then ask `swarm status`."""
         cluster = self.cluster
-        # Until its lock has expired, nobody can tell a dead client from a slow one.
-        recent = itertools.takewhile(lambda it: it.line != "swarm status", reversed(self.terminal.results))
-        await asyncio.sleep(EXPIRY + 5 if any(it.struck for it in recent) else 8)
+        await asyncio.sleep(8)
         for _second in range(LONGEST_UPDATE):
             is_updating = any(update_state(service) in ACTIVE for service in cluster.view.all(Service))
             if not is_updating and all(it.has_started for it in cluster.programs.processes.values()):

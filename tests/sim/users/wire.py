@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from swarm_agent.raft.errors import LeadershipLost
 
 from .blocking import wait
-from .cluster import KEY
+from .cluster import KEY, OWN_SOCKET
 
 KEY_SOCKET = "/simulated/key.sock"
 SOCKET = "/simulated/docker.sock"
@@ -46,8 +46,8 @@ class Killed(SystemExit):
 class Wire:
     """Carries the requests of one process at a time. `struck`: the request that its fault has hit."""
 
-    def __init__(self, cluster):
-        self._cluster, self._delay = cluster, NEAR if cluster.project.is_near else FAR
+    def __init__(self, cluster, delay=None):
+        self._cluster, self._delay = cluster, (NEAR if cluster.project.is_near else FAR) if delay is None else delay
         self.begin_process(None)
 
     def begin_process(self, fault):
@@ -55,6 +55,8 @@ class Wire:
 
     def connect(self, path, timeout):
         """Stand in for `UnixConnection`."""
+        if path == OWN_SOCKET:  # no fault of a client strikes the leader's requests
+            return Connection(Wire(self._cluster, delay=0), False, timeout)
         return Connection(self, os.path.realpath(path) == KEY_SOCKET, timeout)
 
     def exchange(self, connection, method, target, data):
@@ -68,7 +70,7 @@ class Wire:
 
     def _choose_fault(self, method, target):
         fault, path = self._fault, target.partition("?")[0]
-        is_poll = method == "GET" or path.endswith(("/site", "/validate")) or path.startswith("/configs/")
+        is_poll = method == "GET" or path.endswith("/validate")
         if fault is None or (fault.writes and is_poll):
             return None
         self._count += 1

@@ -7,6 +7,7 @@ import json
 import random
 import re
 import socket
+import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
@@ -25,7 +26,8 @@ from swarm_agent.identity.settings import Settings
 from swarm_agent.manager.control.cluster import complete_spec
 from swarm_agent.manager.events import History
 from swarm_agent.manager.feeds import HostReports
-from swarm_agent.manager.routes.site_checks import SiteChecks
+from swarm_agent.manager.releases.look import Surroundings
+from swarm_agent.manager.releases.loop import ReleaseLoop
 from swarm_agent.model import errors
 from swarm_agent.model.errors import Conflict, Unauthorized, Unavailable
 from swarm_agent.model.objects import (
@@ -73,12 +75,10 @@ class Manager:
     heard: set[str] = field(default_factory=set)  # nodes that are alive in gossip
     images: Announcements = field(default_factory=Announcements)
     history: History = field(init=False)
-    site_checks: SiteChecks = field(init=False)
     tag_checker: TagChecker = field(init=False)
 
     def __post_init__(self) -> None:
         self.history = History(self.store)
-        self.site_checks = SiteChecks(self.store, HostReports())
         self.tag_checker = TagChecker(self.store, lambda: self.is_leader, None)
 
     @property
@@ -120,6 +120,21 @@ class SmallNode:
     logs: Any = None
     faults: list[Any] = field(default_factory=list)
     asked: list[Request] = field(default_factory=list)  # requests sent to the leader
+
+    api_socket: str = ""
+    releases: ReleaseLoop | None = None
+
+    async def carry_out_releases(self) -> None:
+        """Run the one control loop without which no command can change a stack."""
+        await self.stop_releases()
+        if self.role is not None and self.api_socket:
+            around = Surroundings(random.SystemRandom(), HostReports(), self.role.gossip_port, self.role.liveness)
+            self.releases = ReleaseLoop(self.role.store, around, clock=time.time_ns, api_socket=self.api_socket)
+            await self.releases.start()
+
+    async def stop_releases(self) -> None:
+        if self.releases is not None:
+            await self.releases.stop()
 
     async def ask_leader(self, data: bytes) -> bytes:
         self.asked.append(msgspec.msgpack.decode(data, type=Request))
@@ -172,6 +187,7 @@ class SmallNode:
         await role.store.update(lambda tx: [tx.create(obj) for obj in first_objects(spec)])
         self.role, self.local_state = role, "active"
         self.node_id, self.node_addr = NODE_ID, "10.1.1.1"
+        await self.carry_out_releases()
         return NODE_ID
 
     async def join(self, request: JoinRequest) -> None:
@@ -288,9 +304,12 @@ async def open_door(folder: Path, engine_socket: Path, node: SmallNode | None = 
     door = FrontDoor(node, engine, listen(path, "docker"))
     await door.start()
     session = aiohttp.ClientSession(connector=aiohttp.UnixConnector(str(path)))
+    node.api_socket = str(path)
+    await node.carry_out_releases()
     try:
         yield Door(path, node, session, engine)
     finally:
+        await node.stop_releases()
         await session.close()
         await door.stop()
         await engine.close()

@@ -126,10 +126,12 @@ def test_a_task_that_dies_before_its_first_sample_shows_its_limit_after_the_rele
     hosts["a"].run(MINUTE, {WEB._replace(kind=SubjectKind.KILL): Totals(-40, -40, 1, peak=64 * MIB)})
     deployed = rfc3339((START + 70) * SECOND)
     entry = Deployment(id="d", stack="shop", number=7, result=DeploymentResult.FAILED, created_at=deployed)
+    entry = replace(entry, reason="web has crashed")
     [row] = report(hosts, 2 * MINUTE, entry, replace(entry, id="other", stack="blog"), points=2).services
     assert row.series["Peak"] == [20 * MIB, 64 * MIB]
+    assert [mark.kind for mark in row.marks] == ["failure", "kill"]
     assert [mark.text for mark in row.marks] == [
-        "deployment 7 of shop: failed",
+        "deployment 7 of shop: failed: web has crashed",
         "1 process of shop_web on a was killed at the memory limit of 64 MiB",
     ]
 

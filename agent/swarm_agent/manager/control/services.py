@@ -279,6 +279,23 @@ def _kept_auth(service: Service, source: str) -> str:
 # --- references to other objects -------------------------------------------------------------------------------------
 
 
+def with_ids(view: Reader, spec: ServiceSpec) -> ServiceSpec:
+    """Return the spec with the ids of the secrets and configs that it only names. Raises NotFound."""
+    container = spec.task_template.container_spec
+    if container is None:
+        return spec
+    container = replace(
+        container,
+        secrets=[
+            replace(it, secret_id=it.secret_id or find(view, Secret, it.secret_name).id) for it in container.secrets
+        ],
+        configs=[
+            replace(it, config_id=it.config_id or find(view, Config, it.config_name).id) for it in container.configs
+        ],
+    )
+    return replace(spec, task_template=replace(spec.task_template, container_spec=container))
+
+
 @concerning("Networks")
 def _resolve_networks(view: Reader, spec: ServiceSpec) -> ServiceSpec:
     """Replace network names with ids, the form that services store. Raises NotFound."""

@@ -10,6 +10,7 @@ from swarm_agent.model.image.image_copies import LOCAL, ImageRecord, key_of
 from swarm_agent.model.image.images import SHARING
 from swarm_agent.model.objects import Cluster, Node, Service
 from swarm_agent.model.stack.deployments import Deployment
+from swarm_agent.model.stack.releases import Release
 from swarm_agent.model.volume.project_folders import images_of
 from swarm_agent.store.view import Reader
 
@@ -21,8 +22,8 @@ class LocalImage(NamedTuple):
     node_ids: frozenset[str]
 
 
-def needs_of(user: Service | Deployment | None) -> list[str]:
-    """The images that a service or a deployment needs to run or to roll back."""
+def needs_of(user: Service | Deployment | Release | None) -> list[str]:
+    """The images that a service, a deployment or a release needs to run or to roll back."""
     if isinstance(user, Service):
         return [image for spec in (user.spec, user.previous_spec) if spec for image in images_of(spec.task_template)]
     return user.images if user is not None else []
@@ -34,7 +35,7 @@ def by_key(images: Iterable[str]) -> dict[str, str]:
 
 def needed(view: Reader) -> dict[str, str]:
     """A reference of each needed image, by key."""
-    users: list[Service | Deployment] = [*view.all(Service), *view.all(Deployment)]
+    users: list[Service | Deployment | Release] = [*view.all(Service), *view.all(Deployment), *view.all(Release)]
     return by_key(image for user in users for image in needs_of(user))
 
 

@@ -12,6 +12,7 @@ from swarm_agent.model.image.images import BUILDS
 from swarm_agent.model.objects import Cluster, Node, Service
 from swarm_agent.model.stack.deployments import Deployment
 from swarm_agent.model.stack.previews import Preview, PreviewSetup
+from swarm_agent.model.stack.releases import Release
 from swarm_agent.store.store import Store
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Change, Reader
@@ -58,7 +59,7 @@ class ImageLoop(SingleLoop):
             return any(record_of(view, image) is None for image in needs_of(change.new) if image)
         if change.kind is ImageRecord:  # a new service may have found the record while a pass was deleting it
             return change.new is None
-        if change.kind in (Service, Deployment):
+        if change.kind in (Service, Deployment, Release):
             return needs_of(change.old) != needs_of(change.new)
         return super().concerns(change)
 

@@ -29,7 +29,8 @@ Tasks with managed volumes are always replaced stop-first, and not while a volum
 A service with a volume for each slot also waits for its other slots (slots.py). A task is not stopped while a failed
 check of its host would keep the new task waiting (faults.py).
 
-A project's failed update pauses if its rollback would do harm, such as to start an old database on converted data
+A failed update only pauses while a release follows the service, because the release decides what goes back. Outside of
+one, a project's update pauses if its rollback would do harm, such as to start an old database on converted data
 (way_back.py).
 """
 
@@ -37,6 +38,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
+from typing import Any
 
 from msgspec.structs import replace
 
@@ -51,12 +53,15 @@ from swarm_agent.manager.predicates import (
     update_state,
     was_assigned,
 )
-from swarm_agent.model.objects import CheckState, Task, UpdateStatus, Version
+from swarm_agent.model.objects import CheckState, Service, Task, UpdateStatus, Version
+from swarm_agent.model.service.depends_on import STACK
 from swarm_agent.model.service.extensions import place_within
 from swarm_agent.model.specs import UpdateConfig
+from swarm_agent.model.stack.releases import Release
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import SECOND, parse_rfc3339
 from swarm_agent.model.volume.merged_folders import donors_of
+from swarm_agent.store.view import Reader
 
 from .answer_checks import AnswerCheckStep
 from .attempts import has_done_its_work
@@ -302,26 +307,39 @@ def _pause_or_roll_back(plan: ServicePlan, status: UpdateStatus, config: UpdateC
     """Apply the failure action: roll back or pause. A failed rollback is always paused. `job`: its obstacle."""
     service = plan.service
     rollback = status.state == UpdatePhase.ROLLBACK_STARTED
-    previous = service.previous_spec if config.failure_action == "rollback" and not rollback else None
+    may_go_back = config.failure_action == "rollback" and not rollback and not _is_in_release(plan)
+    previous = service.previous_spec if may_go_back else None
     if previous is not None and (harm := explain_harm(plan, previous)):
         why += f"; it is not rolled back, because {harm}"
     elif previous is not None:
-        check, ended = service.answer_check, UpdateStatus(message=f"update rolled back {why}", obstacle=job)
-        plan.change_service(
-            answer_check=check if check is not None and check.state is CheckState.FAILED else None,
-            spec=previous,
-            # The API always sets a spec version. If it is missing, use any version that no task has.
-            spec_version=service.previous_spec_version or Version(index=service.version.index + 1),
-            previous_spec=None,
-            previous_spec_version=None,
-            update_status=replace(ended, state=UpdatePhase.ROLLBACK_STARTED, started_at=plan.now_text),
-        )
-        plan.change_service(former_routes=keep_former_routes(plan.tx, service, plan.service).former_routes)
+        ended = UpdateStatus(message=f"update rolled back {why}", obstacle=job)
+        plan.change_service(**describe_reversal(plan.tx, service, ended, plan.now_text))
         return
     word = "rollback" if rollback and config.failure_action == "rollback" else "update"
     state = UpdatePhase.ROLLBACK_PAUSED if rollback else UpdatePhase.PAUSED
     paused = UpdateStatus(state=state, started_at=status.started_at, message=f"{word} paused {why}", obstacle=job)
     plan.change_service(update_status=paused)
+
+
+def _is_in_release(plan: ServicePlan) -> bool:
+    """Return whether an open release decides about the service's way back."""
+    releases = plan.tx.find(Release, open=plan.service.spec.labels.get(STACK, ""))
+    return any(plan.service.spec.name in release.judged for release in releases)
+
+
+def describe_reversal(view: Reader, service: Service, ended: UpdateStatus, now: str) -> dict[str, Any]:
+    """Return the fields that undo a service's failed update. `ended` says why."""
+    check = service.answer_check
+    fields: dict[str, Any] = {
+        "answer_check": check if check is not None and check.state is CheckState.FAILED else None,
+        "spec": service.previous_spec,
+        # The API always sets a spec version. If it is missing, use any version that no task has.
+        "spec_version": service.previous_spec_version or Version(index=service.version.index + 1),
+        "previous_spec": None,
+        "previous_spec_version": None,
+        "update_status": replace(ended, state=UpdatePhase.ROLLBACK_STARTED, started_at=now),
+    }
+    return fields | {"former_routes": keep_former_routes(view, service, replace(service, **fields)).former_routes}
 
 
 def _stops_first(plan: ServicePlan, outdated: list[Task], order: str) -> bool:

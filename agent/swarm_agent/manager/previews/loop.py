@@ -14,11 +14,11 @@ from functools import partial
 from msgspec.structs import replace
 
 from swarm_agent.manager.reconcile.single_loop import SingleLoop
-from swarm_agent.model.objects import Config, Node
+from swarm_agent.model.objects import Node
 from swarm_agent.model.stack.previews import Preview, PreviewSetup
+from swarm_agent.model.stack.releases import Release
 from swarm_agent.store.store import Store
 from swarm_agent.store.tx import Tx
-from swarm_client.rules.locks import name_lock
 
 from . import removal
 
@@ -26,7 +26,7 @@ log = logging.getLogger(__name__)
 
 PERIOD, REMOVAL_PERIOD = 5.0, 1.0  # seconds between passes
 STEP = 600  # seconds between two writes of a preview's remaining time
-LOCK_SILENCE = 30  # seconds after which a lock's holder counts as dead
+SHORTEST_STEP = 30  # seconds
 
 
 class PreviewLoop(SingleLoop):
@@ -38,14 +38,16 @@ class PreviewLoop(SingleLoop):
     def __init__(self, store: Store, *, rng: random.Random) -> None:
         super().__init__(store)
         self._rng = rng
-        self._since: dict[object, float] = {}  # when a preview was first seen with its version and that of its lock
+        self._since: dict[
+            object, float
+        ] = {}  # when a preview was first seen with its version, and with or without a release
 
     async def reconcile(self) -> None:
         view, now = self._store.view(), asyncio.get_running_loop().time()
         previews, since = view.all(Preview), {}
         for preview in previews:
-            lock = view.by_name(Config, name_lock(preview.id))  # a running deployment keeps renewing it
-            state: object = preview.id, preview.version.index, lock and lock.version.index
+            is_releasing = bool(view.find(Release, open=preview.id))
+            state: object = preview.id, preview.version.index, is_releasing
             since[state] = self._since.get(state, now)
             idle = int(now - since[state])
             if preview.is_removed:
@@ -53,7 +55,7 @@ class PreviewLoop(SingleLoop):
             elif removal.has_lost_data(view, preview.id):
                 log.info("the host with the data of preview %s was removed; removing the preview", preview.id)
                 await self._store.update(partial(removal.begin_removal, stack=preview.id, rng=self._rng))
-            elif idle >= max(min(STEP, preview.seconds_left), LOCK_SILENCE):
+            elif idle >= max(min(STEP, preview.seconds_left), SHORTEST_STEP) and not is_releasing:
                 await self._store.update(partial(self._count_down, preview, idle))
         self._since = since
         if setups := view.all(PreviewSetup):

@@ -26,7 +26,7 @@ from .setups import NAMED
 def begin_removal(tx: Tx, stack: str, rng: random.Random) -> None:
     """Delete a preview's objects, and order the hosts to delete its data. Any other stack is left alone.
 
-    Its lock is one of its configs, so a deployment that is still building fails."""
+    Its release ends with its history, and the cluster refuses a later one."""
     preview = tx.get(Preview, stack)
     if preview is None or preview.is_removed:
         return

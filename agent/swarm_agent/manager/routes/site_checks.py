@@ -1,7 +1,7 @@
 """Runs the site checks of deployments, by the rules of orchestrator/verdicts.py.
 
-A client's question is stored in its `Deployment`, from which the routers get their orders (answer_check_orders.py).
-Each poll judges their latest findings. A new leader lacks only `_CheckMemory`, so it continues a check and waits anew.
+A release's question is stored in its `Deployment`, from which the routers get their orders (answer_check_orders.py).
+Each look judges their latest findings. A new leader lacks only `_CheckMemory`, so it continues a check and waits anew.
 """
 
 from __future__ import annotations
@@ -18,7 +18,6 @@ from swarm_agent.manager.feeds import HostReports
 from swarm_agent.manager.orchestrator import verdicts
 from swarm_agent.manager.orchestrator.verdicts import LONGER_WATCH, ROUTER_WAIT, Judgement, Verdict
 from swarm_agent.manager.predicates import serving_routers
-from swarm_agent.manager.reconcile.single_loop import SingleLoop
 from swarm_agent.model.errors import Conflict
 from swarm_agent.model.objects import CheckState, Service
 from swarm_agent.model.routing.answer_checks import (
@@ -42,11 +41,9 @@ from .answer_check_orders import list_site_orders
 from .site_starts import choose_start_seconds, list_new_tasks
 from .table import route_table
 
-LOOKS, PAUSE = 6, 0.05  # at the findings for a new question, and seconds between them
 BASELINE_WAIT = PROBE_TIMEOUT + 2  # seconds
 UNDECIDED = 60  # seconds beyond the time to start, after which a check without a verdict fails
 SHORTEST_WATCH = 5  # seconds of visitors that a pass needs, even if no service is being monitored
-ABANDONED = 60  # seconds without a poll, after which the routers stop probing
 NOTE_PERIOD = 2  # seconds between two writes that change only the evidence
 
 _GAP = "it was down while a service started, which a healthcheck of that service can avoid"
@@ -73,42 +70,25 @@ class _CheckMemory:
     passed: frozenset[str] = frozenset()  # the same, with this round
 
 
-class SiteChecks(SingleLoop):
-    """Answers the clients' polls. As a loop, it ends the checks whose clients are gone."""
-
-    NAME = "site-checks"
+class SiteChecks:
+    """Answers the questions of one release."""
 
     def __init__(self, store: Store, reports: HostReports) -> None:
-        super().__init__(store, every=ABANDONED)
-        self._reports = reports
-        self._memories: dict[str, _CheckMemory] = {}
+        self._store, self._reports = store, reports
+        self._memory = _CheckMemory()
 
-    async def reconcile(self) -> None:
-        checked = self._store.view().find(Deployment, probed="yes")
-        self._memories = {entry.id: self._memories.get(entry.id, _CheckMemory()) for entry in checked}
-        for entry in checked:
-            if _now() - self._memories[entry.id].polled >= ABANDONED:
-                await self._store.update(partial(_end_check, id_=entry.id))
-
-    async def ask(self, store: Store, id_: str, question: SiteQuestion) -> SiteResult:
-        """Answer one poll. `store` has the caller's rights. Raises NotFound, Conflict."""
-        entry = history.find_running(await store.read(), id_)
+    async def ask(self, id_: str, question: SiteQuestion) -> SiteResult:
+        """Judge the routers' latest findings. A new question first becomes their order. Raises NotFound, Conflict."""
+        store = self._store
+        entry = history.find_running(store.view(), id_)
         if question.phase is SitePhase.BEFORE and entry.baseline is not None:
             return _PASSED
         if entry.site is None or entry.site.question != question:
             await store.update(partial(_begin_check, id_=id_, question=question))
-            passed = self._memories.get(id_, _CheckMemory()).passed
-            self._memories[id_] = _CheckMemory(proven=passed, passed=passed)
-            for _look in range(LOOKS):
-                if (result := await self._look(store, id_, question)).state is not CheckState.CHECKING:
-                    return result
-                await asyncio.sleep(PAUSE)
-        return await self._look(store, id_, question)
-
-    async def _look(self, store: Store, id_: str, question: SiteQuestion) -> SiteResult:
-        view, memory = self._store.view(), self._memories.setdefault(id_, _CheckMemory())
+            self._memory = _CheckMemory(proven=self._memory.passed, passed=self._memory.passed)
+        view, memory = store.view(), self._memory
         entry = history.find_running(view, id_)
-        if entry.site is None or entry.site.question != question:  # another poll has overtaken this one
+        if entry.site is None:
             return SiteResult()
         if (noted := entry.site.result).state is CheckState.FAILED:
             return noted
@@ -140,13 +120,7 @@ def _begin_check(tx: Tx, id_: str, question: SiteQuestion) -> None:
     entry = history.find_running(tx, id_)
     if question.phase is SitePhase.AFTER and entry.baseline is None:
         raise Conflict(f'deployment {entry.number} of {entry.stack} has no baseline; finish the phase "before" first')
-    if entry.site is not None and question.round < entry.site.question.round:
-        raise Conflict(f"the check of the site is already in round {entry.site.question.round}")
     tx.update(replace(entry, site=SiteCheck(question)))
-
-
-def _end_check(tx: Tx, id_: str) -> None:
-    tx.update(replace(history.find(tx, id_), site=None))
 
 
 def _note_baseline(tx: Tx, id_: str, baseline: Baseline) -> None:

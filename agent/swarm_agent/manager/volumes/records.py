@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import random
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 
 from msgspec.structs import replace
 
@@ -11,7 +11,7 @@ from swarm_agent.manager.orchestrator.tasks import replicas_of
 from swarm_agent.manager.predicates import is_live, node_is_lost, occupies_node
 from swarm_agent.manager.scheduler.pins import StoreLedger
 from swarm_agent.model.backup.backups import BackupState
-from swarm_agent.model.errors import FailedPrecondition, InvalidArgument, NotFound
+from swarm_agent.model.errors import Conflict, FailedPrecondition, InvalidArgument, NotFound
 from swarm_agent.model.ids import new_id
 from swarm_agent.model.objects import Node, Service, Task
 from swarm_agent.model.volume.volume_labels import NAME, is_per_slot, local_mounts, mounts_of, name_of
@@ -199,3 +199,16 @@ def check_idle(volume: Volume) -> None:
         raise FailedPrecondition(f"volume {volume.name} is moving", remedy=remedy)
     if volume.state in LEAVING:
         raise FailedPrecondition(f"volume {volume.name} is being removed; wait until it has gone")
+
+
+def refuse_second_writer(view: Reader, name: str, is_alive: Callable[[str], bool | None]) -> None:
+    """Call it before a volume is taken from its owner. Raises Conflict while gossip hears that host, although it counts
+    as down, as one without a link to the leader does."""
+    volume = by_name(view, name)
+    owner = view.get(Node, volume.node_id) if volume is not None else None
+    if owner is not None and node_is_lost(owner) and is_alive(owner.id):
+        host = owner.display_name
+        raise Conflict(
+            f"{host} still runs: the leader has no contact with it, but other hosts do. Volume {name} would get a "
+            f"second writer. Repair the link (see swarm status), or switch {host} off and try again in half a minute"
+        )

@@ -1,13 +1,8 @@
-"""The history of a stack. Clients report the beginning and end of a deployment, and the cluster keeps what ran.
+"""The history of a stack. Releases (releases.py) add its entries, and the cluster keeps what ran.
 
     GET    /swarm-agent/v1/deployments?stack=NAME    the history, oldest first
-    POST   /swarm-agent/v1/deployments               Beginning; the answer is the new Deployment
-    POST   /swarm-agent/v1/deployments/ID/backups    DeploymentBackup, when its job has begun and when it has ended
-    POST   /swarm-agent/v1/deployments/ID/site       SiteQuestion; the answer is a SiteResult (site_checks.py)
-    POST   /swarm-agent/v1/deployments/ID/end        Ending
     GET    /swarm-agent/v1/deployments/ID/services   its KeptServices
     DELETE /swarm-agent/v1/deployments?stack=NAME    forgets the history
-    POST   /swarm-agent/v1/retired/ID/revive         Revival
 
 A secret or config that a kept deployment needs is *retired* when somebody removes it: clients no longer see it, and a
 rollback can revive it. So no clean-up job breaks a rollback, and no secret leaves the cluster for one.
@@ -36,7 +31,7 @@ class DeploymentResult(enum.StrEnum):
     RUNNING = "running"
     SUCCEEDED = "succeeded"
     FAILED = "failed"
-    INTERRUPTED = "interrupted"
+    INTERRUPTED = "interrupted"  # its client, of release 0.10 or older, has gone
     SUBMITTED = "submitted"  # the client did not wait
     REMOVED = "removed"  # the client took the stack down
     FOUND = "found"  # what ran before the first recorded deployment
@@ -109,6 +104,10 @@ class Deployment(Stored, frozen=True):
     repeats: list[int] = []  # the deployments with the same services whose place it has taken
     baseline: Baseline | None = None  # after the end, only if the next entry is to take it
     site: SiteCheck | None = None  # while it runs
+    reason: str = ""  # why it has failed, or what its watch has seen
+    failure_actions: dict[str, str] = {}  # that the files state, by service
+    base_images: dict[str, str] = {}  # of each service that the project builds; "" if it is unknown
+    smoke_tests: list[str] = []
 
     @property
     def is_probed(self) -> bool:
@@ -153,17 +152,14 @@ class Beginning(Object, frozen=True):
     lineage: CommitLineage | None = None
     inputs: DeploymentInputs | None = None  # None: those of the restored entry
     allowed: dict[str, str] = {}
+    failure_actions: dict[str, str] = {}
+    base_images: dict[str, str] = {}
+    smoke_tests: list[str] = []
 
 
 class Ending(Object, frozen=True):
     result: DeploymentResult = DeploymentResult.FAILED
     whole: bool = False
     aftermath: Aftermath | None = None
-    allowed: dict[str, str] = {}  # a plan after the builds may have more findings
+    reason: str = ""
     failed_images: list[str] = []
-
-
-class Revival(Object, frozen=True):
-    """Another object may have the old name by now."""
-
-    name: str = ""

@@ -15,7 +15,7 @@ class SitePhase(enum.StrEnum):
 
 
 class SiteQuestion(Object, frozen=True):
-    """What a client polls with. A higher `round` starts the counts anew, against the same baseline."""
+    """What a release asks. A higher `round` starts the counts anew, against the same baseline."""
 
     phase: SitePhase
     round: Count = 0

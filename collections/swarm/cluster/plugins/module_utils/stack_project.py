@@ -31,8 +31,7 @@ from .swarm_client.deploy.image.uploading import count_present_layers, upload_im
 from .swarm_client.deploy.plan.selection import select_services
 from .swarm_client.deploy.progress import Status
 from .swarm_client.deploy.reading import recall_folders
-from .swarm_client.deploy.run import deploy, plan_dry_run
-from .swarm_client.deploy.stack_files import remove_stack
+from .swarm_client.deploy.run import deploy, plan_dry_run, remove_stack
 from .swarm_client.resources import previews
 from .swarm_client.resources.blobs import own_labels, shown_content, shown_stored
 from .swarm_client.resources.origins import Origin
@@ -178,13 +177,15 @@ class Stack(Declaration):
         except VariablesChanged as error:
             self.module.fail_json(msg=str(error), variables_changed=True)
         except ClientError as error:
-            self.always["changed"] = bool(outcome.done)
+            self.always["changed"] = outcome.is_changed
             if error.kind == Kind.NEEDS_ALL_LAYERS:
                 self.always["needs_all_layers"] = True
             raise
         finally:
             self.always["findings"] = [it.to_dict() for it in outcome.findings]
             self.warnings += [*outcome.warnings, *(outcome.plan.list_notes() if outcome.done else ())]
+            if outcome.has_followed:
+                self.note("followed the release of the same files", {}, {})
             for change in outcome.done:
                 action, before, after = action_of(change)
                 if not isinstance(change, changes.DeclareService):  # the plan has hidden those
@@ -224,9 +225,9 @@ class Stack(Declaration):
             ],
         }
 
-    def show_lock_holder(self, holder: str) -> None:
+    def show_wait(self, other: str) -> None:
         """A module can tell only at its end."""
-        self.warnings.append(f"waited, because {holder}")
+        self.warnings.append(f"waited, because {other}")
 
     def show_plan(self, plan: changes.Plan) -> None:
         """End the module if the controller must first send the files of some images."""

@@ -123,8 +123,8 @@ from ..module_utils.declare import Declaration, run_and_exit
 from ..module_utils.swarm_client.api.client import CONNECTION_SPEC
 from ..module_utils.swarm_client.api.errors import ClientError
 from ..module_utils.swarm_client.deploy.checks.variables import HIDDEN, HIDDEN_NEW
-from ..module_utils.swarm_client.deploy.rollout.lock import identify_user
 from ..module_utils.swarm_client.resources import variable_history
+from ..module_utils.swarm_client.resources.origins import identify_user
 from ..module_utils.swarm_client.resources.stack_variables import (
     Changes,
     Stored,

@@ -81,8 +81,8 @@ from ..module_utils.declare import Declaration, run_and_exit
 from ..module_utils.swarm_client.api.client import CONNECTION_SPEC
 from ..module_utils.swarm_client.api.errors import ClientError
 from ..module_utils.swarm_client.api.schema import MaintenanceStatus
-from ..module_utils.swarm_client.deploy.rollout.lock import identify_user
 from ..module_utils.swarm_client.operations import maintenance
+from ..module_utils.swarm_client.resources.origins import identify_user
 from ..module_utils.swarm_client.resources.stack import NAMESPACE
 from ..module_utils.swarm_client.rules.pages import decode_page
 from ..module_utils.swarm_module import SwarmModule

@@ -16,8 +16,9 @@ from .compose.nodes import Findings
 from .compose.request import Request
 from .deploy import run
 from .deploy.changes import Plan
-from .deploy.deployment import Deployment, Outcome
+from .deploy.deployment import Deployment
 from .deploy.desired import assemble_options
+from .deploy.outcome import Outcome
 from .deploy.progress import Status
 from .project.building import Building
 from .project.plan_text import format_origin, format_plan
@@ -139,7 +140,7 @@ class Cluster:
             warnings = tuple(dict.fromkeys([*findings.warnings, *outcome.warnings, *problems]))
             for text in warnings:
                 log.warning("%s", text)
-        changed = bool(outcome.plan.changes if dry_run else outcome.done)
+        changed = bool(outcome.plan.changes) if dry_run else outcome.is_changed
         urls = tuple(route["url"] for route in outcome.urls)
         return Result(desired.name, changed, urls, warnings, tuple(it.to_dict() for it in outcome.findings))
 
@@ -291,8 +292,8 @@ class _Log:
     def relay(self, piece: bytes) -> None:
         self.line(piece.decode(errors="replace"))
 
-    def show_lock_holder(self, holder: str) -> None:
-        log.info("Waiting: %s", holder)
+    def show_wait(self, other: str) -> None:
+        log.info("Waiting: %s", other)
 
     def show_plan(self, plan: Plan) -> None:
         if not self._has_plan:  # the plan after the builds repeats it

@@ -16,6 +16,8 @@ class Kind:
     BAD_KEY = "access-key"  # the access key was removed or has expired
     BUSY = "busy"  # the volume has another job
     STARTING = "starting"  # the task for a backup command is starting
+    STACK_BUSY = "stack-busy"  # another release is changing the stack
+    STALE_PLAN = "stale-plan"  # the stack has changed since it was read; a new plan may succeed
     CONFLICT = "conflict"  # another client changed the object after it was read
     ELECTION = "election"  # the managers are electing a leader, or this manager is starting
     LEADER_LOST = "leader-lost"  # during the request, which may have had its effect

@@ -115,6 +115,9 @@ class Beginning(TypedDict, total=False):
     Lineage: CommitLineage
     Inputs: DeploymentInputs
     Allowed: dict[str, str]
+    FailureActions: dict[str, str]
+    BaseImages: dict[str, str]
+    SmokeTests: list[str]
 
 
 class BindOptions(TypedDict, total=False):
@@ -140,6 +143,11 @@ class Caller(TypedDict, total=False):
     Role: str
     Stacks: list[str]
     Warning: str
+
+
+class Cancellation(TypedDict, total=False):
+    User: str
+    Force: bool
 
 
 class CertificateStatus(TypedDict, total=False):
@@ -317,6 +325,10 @@ class Deployment(TypedDict, total=False):
     Repeats: list[int]
     Baseline: Baseline
     Site: SiteCheck
+    Reason: str
+    FailureActions: dict[str, str]
+    BaseImages: dict[str, str]
+    SmokeTests: list[str]
 
 
 class DeploymentBackup(TypedDict, total=False):
@@ -367,14 +379,6 @@ class Driver(TypedDict, total=False):
 
 class EncryptionConfig(TypedDict, total=False):
     AutoLockManagers: bool
-
-
-class Ending(TypedDict, total=False):
-    Result: str
-    Whole: bool
-    Aftermath: str
-    Allowed: dict[str, str]
-    FailedImages: list[str]
 
 
 class Endpoint(TypedDict, total=False):
@@ -1256,6 +1260,40 @@ class Rejection(TypedDict, total=False):
     Grant: str
 
 
+class ReleaseReport(TypedDict, total=False):
+    ID: str
+    Version: Version
+    CreatedAt: str
+    UpdatedAt: str
+    Stack: str
+    Purpose: str
+    User: str
+    Digest: str
+    Number: int
+    Phase: str
+    Result: str
+    Progress: list[ServiceProgress]
+    Notices: list[str]
+    Done: list[int]
+    Warnings: list[str]
+    Cause: str
+    Quotes: list[str]
+    Report: list[str]
+    IsUndone: bool
+    HasBackups: bool
+    WatchSeconds: float
+
+
+class ReleaseTerms(TypedDict, total=False):
+    Timeout: int
+    Waits: bool
+    MayUndo: bool
+    Spared: list[str]
+    LocalImages: list[str]
+    FailedImages: list[str]
+    DropsWrites: list[str]
+
+
 class Replicated(TypedDict, total=False):
     Replicas: int
 
@@ -1437,6 +1475,15 @@ class ServiceMode(TypedDict, total=False):
     GlobalJob: GlobalJob
 
 
+class ServiceProgress(TypedDict, total=False):
+    Name: str
+    State: str
+    Text: str
+    Running: int
+    Desired: int
+    Evidence: str
+
+
 class ServiceSpec(TypedDict, total=False):
     Name: str
     Labels: dict[str, str]
@@ -1515,6 +1562,44 @@ class SpreadOver(TypedDict, total=False):
 class StartRecord(TypedDict, total=False):
     Seconds: int
     Addresses: list[str]
+
+
+class Step(TypedDict, total=False):
+    Action: str
+    Kind: str
+    Name: str
+    Target: str
+    Service: ServiceSpec
+    Network: NetworkCreateRequest
+    Secret: SecretSpec
+    Config: ConfigSpec
+    Restore: VolumeRestoreRequest
+    Rank: int
+    Needs: dict[str, str]
+    MustEnd: bool
+    SharesRoutes: bool
+    RegistryAuth: str
+    Before: list[str]
+    Volumes: list[str]
+    Repository: str
+    IsLabelled: bool
+    LeavesData: bool
+    MayStay: bool
+
+
+class Submission(TypedDict, total=False):
+    ID: str
+    Stack: str
+    Purpose: str
+    User: str
+    Digest: str
+    Entry: Beginning
+    Terms: ReleaseTerms
+    SeenEntry: int
+    SeenServices: dict[str, int]
+    Steps: list[Step]
+    First: int
+    Total: int
 
 
 class SwarmSpec(TypedDict, total=False):
@@ -1754,3 +1839,14 @@ class VolumeOptions(TypedDict, total=False):
     Labels: dict[str, str]
     Subpath: str
     DriverConfig: Driver
+
+
+class VolumeRestoreRequest(TypedDict, total=False):
+    Snapshot: str
+    To: str
+    Node: str
+    ReplaceGeneration: int
+    DryRun: bool
+    Together: bool
+    PartnerGenerations: dict[str, int]
+    AllowMix: bool

@@ -242,6 +242,7 @@ class Options:
     expect_build: Callable[[str], object] = str  # gets the digest of an image that will probably be built
     uses_key: bool = False  # the user has an access key
     wait: bool = True
+    waits_for_watch: bool = False
     timeout: int = 300
     lenient: bool = False
     keep_task: Sequence[str] = ()  # paths of the project where the task's version wins a conflict
@@ -272,6 +273,7 @@ def assemble_options(given: Mapping[str, Any], desired: Desired, origin: Origin,
     is_requested = given.get("with_registry_auth")
     logins = LoginOptions(use_docker=not given.get("no_registry_auth"), only_if_needed=not is_requested)
     options = Options(
+        waits_for_watch=bool(given.get("wait_for_watch")),
         prune=given["prune"],
         resolve_image="always" if pull else given.get("resolve_image", "changed"),
         rebuild=pull or bool(given.get("build")),

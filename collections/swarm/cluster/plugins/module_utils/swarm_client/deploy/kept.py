@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
-from ..api.client import Client
+from collections.abc import Callable
+
 from ..api.schema import KeptService
-from ..resources.history import read_deployed_services
 from ..resources.origins import Entry
 from .scaling import read_replicas, set_replicas
 from .state import State
 
 
-def as_deployed(client: Client, state: State, entry: Entry) -> dict[str, KeptService]:
-    """The entry's services by name. Raises ClientError.
+def as_deployed(
+    read_services: Callable[[Entry], dict[str, KeptService]], state: State, entry: Entry
+) -> dict[str, KeptService]:
+    """The entry's services by name.
 
     A deployment of some services records the others as `stop` or `scale` has left them. These get the replicas of their
     own last deployment instead. If that is no longer kept, one that was stopped gets its present number.
@@ -20,12 +22,12 @@ def as_deployed(client: Client, state: State, entry: Entry) -> dict[str, KeptSer
     def left_out(one: Entry, names: list[str]) -> list[str]:
         return [] if one.restores else [name for name in names if not one.has_deployed(state.to_short_name(name))]
 
-    services = read_deployed_services(client, entry)
+    services = read_services(entry)
     due = left_out(entry, [name for name, it in services.items() if read_replicas(it["Spec"]) is not None])
     earlier = [it for it in state.history if it.kept and it.number < entry.number]
     while due and earlier:
         before = earlier.pop()
-        recorded = read_deployed_services(client, before)
+        recorded = read_services(before)
         for name in due:
             if (count := read_replicas(recorded.get(name, {}).get("Spec"))) is not None:
                 set_replicas(services[name]["Spec"], count)

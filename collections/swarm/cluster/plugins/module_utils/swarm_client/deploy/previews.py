@@ -18,7 +18,8 @@ from ..resources import history
 from ..resources.previews import PATH, PreviewTarget, find_preview, find_setup, make_request
 from ..rules.words import format_stamp
 from .changes import Plan
-from .deployment import Deployment, Outcome
+from .deployment import Deployment
+from .outcome import Outcome
 from .phases.building import build_and_plan, provide_images
 from .phases.planning import Release, plan_release
 
@@ -65,14 +66,14 @@ class PreviewSteps:
             raise
         self._deployment.outcome.preview = self._found
 
-    def seed_and_build(self, deployment: Deployment, release: Release, own_entry: str) -> Release:
+    def seed_and_build(self, deployment: Deployment, release: Release) -> Release:
         """The phase "build" of a preview: the hosts restore the seed's data while the images are built."""
         if self._found["IsSeeded"]:
-            return build_and_plan(deployment, release, own_entry)
+            return build_and_plan(deployment, release)
         self._advance_seeding()  # its errors are those of an earlier deployment
         provide_images(deployment, release)
         self._await_seeding()
-        release = plan_release(deployment, own_entry)
+        release = plan_release(deployment)
         deployment.outcome.warnings += [
             f"volume {name} starts empty: {self._target['seed']} backs up no such volume"
             for name in sorted(release.plan.volumes - self._found["Seeded"].keys())

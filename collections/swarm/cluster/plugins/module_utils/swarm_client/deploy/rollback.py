@@ -1,14 +1,15 @@
 """Plans the return to a kept deployment. No I/O.
 
-Each service gets its old spec, with three exceptions. What runs once, such as a migration, is left alone. A service
-stays with its data. And no service waits for a job or a removed service, because neither will run.
+Each service gets its old spec, with three exceptions. What runs once, such as a migration, is left alone, unless it
+is a smoke test. A service stays with its data. And no service waits for a job or a removed service, because
+neither will run.
 """
 
 from __future__ import annotations
 
 import copy
 import re
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Sequence
 
 from ..api.errors import ClientError
 from ..api.parts import container_of, image_of, labels_of, placement_of, spec_of, template_of
@@ -33,6 +34,7 @@ from .changes import (
     DeclareService,
     Plan,
     Remove,
+    Repeat,
     Revive,
     describe_migrations,
 )
@@ -44,6 +46,7 @@ from .data.writes import list_writable_content
 from .deployed import drop_job_dependencies, is_one_shot, order_dependencies
 from .desired import Options
 from .graphs import parse_dependencies
+from .plan.last_steps import order_last_steps
 from .plan.objects import list_removals
 from .plan.planning import add_services, order_services
 from .plan.services import find_repeat_reason, force_new_tasks
@@ -97,10 +100,25 @@ def find_refutation(state: State) -> Entry | None:
     return None if has_restored_data(until_then, state.volumes) else forward
 
 
-def plan_rollback(state: State, kept: dict[str, KeptService], spared: Collection[str] = ()) -> Plan:
-    """Plan the rollback to a deployment whose services are `kept`, by name. The `spared` ones stay as they are."""
-    plan = Plan()
-    once = {name for name, it in (state.services | kept).items() if _is_left_alone(it["Spec"], state)}
+def plan_rollback(
+    state: State, kept: dict[str, KeptService], spared: Collection[str] = (), smoke_tests: Collection[str] = ()
+) -> Plan:
+    """Plan the rollback to a deployment whose services are `kept`, by name. The `spared` ones stay as they are.
+
+    The `smoke_tests`, by their names in the file, run if anything else changes or an earlier release has failed."""
+    tests = set(map(state.to_full_name, smoke_tests))
+    plan = _plan_services(state, kept, {*spared, *tests}, tests, ())
+    due = [state.to_short_name(name) for name in sorted(tests & kept.keys() - set(spared))]
+    if due and (plan.changes or history.list_since_success(state.history)):
+        plan = _plan_services(state, kept, {*spared, *(tests - kept.keys())}, tests, due)
+    return plan
+
+
+def _plan_services(
+    state: State, kept: dict[str, KeptService], spared: Collection[str], tests: set[str], due_tests: Sequence[str]
+) -> Plan:
+    plan = Plan(smoke_tests=list(due_tests))
+    once = {name for name, it in (state.services | kept).items() if _is_left_alone(it["Spec"], state)} - tests
     unscheduled = _remove_new_schedules({name: kept[name] for name in once & kept.keys() - set(spared)}, state)
     kept = kept | unscheduled
     left = {*(once - unscheduled.keys()), *spared, *_find_replaced(kept, state, spared)}
@@ -112,6 +130,8 @@ def plan_rollback(state: State, kept: dict[str, KeptService], spared: Collection
     unawaited = skipped | set(map(state.to_short_name, state.departed.keys() - kept.keys()))
     declared = {short: it for short in specs if (it := _plan_change(short, specs, unawaited, state, plan))}
     plan.needs = order_services(order_dependencies(specs), declared)
+    if due_tests:
+        order_last_steps(declared, True, plan)
     newer = {name: it for name, it in state.services.items() if name not in kept and name not in left}
     add_services([declared[short] for short in plan.needs if short in declared], newer, Options(prune=True), plan)
     route_moves.review_route_moves(order_dependencies(specs), state, plan)
@@ -127,7 +147,8 @@ def plan_rollback(state: State, kept: dict[str, KeptService], spared: Collection
     if any(FILES in read_mount_labels(mount) for change in declared.values() for mount in list_mounts(change.spec)):
         plan.notes.append("Merged folders get that deployment's files, except those that a task has changed.")
     plan.notes.append(f"No migration or other job runs{': ' + ', '.join(sorted(skipped)) if skipped else ''}.")
-    if declared and (migrations := find_newer_jobs(kept, state)):
+    migrations = [short for short in find_newer_jobs(kept, state) if state.to_full_name(short) not in tests]
+    if declared and migrations:
         plan.notes.append(describe_migrations(migrations, list(declared)))
     return plan
 
@@ -316,6 +337,7 @@ def _plan_change(
         plan.findings.append(Finding(INVALID, short, fact))
     backends = [other for other in parse_dependencies(spec) if other in specs]
     repeat = find_repeat_reason(service, backends, state) if service else None
+    repeat = Repeat.SMOKE_TEST if service and short in plan.smoke_tests else repeat
     if spec == current and not repeat:
         return None
     options = [*OPTIONS, patch.Option("image", IMAGE), *mode_options(mode_of(spec))]

@@ -1,46 +1,95 @@
-"""Deploys a Compose project, one phase after the other, as the table in docs/design/deployment.md lists them.
+"""Deploys a Compose project or a stack file: plans, builds, and submits one release (docs/design/deployment.md).
 
-`swarm deploy` and swarm_stack both call this, and each shows the same values in its own way. No state
-is kept outside the cluster, so the next run continues an interrupted one. The package does not import Ansible.
+`swarm deploy` and swarm_stack both call this, and each shows the same values in its own way. No service changes before
+the submission, and nothing after it depends on this client. The package does not import Ansible.
 """
 
 from __future__ import annotations
 
 import contextlib
+from collections.abc import Callable
+from typing import TypeVar
 
+from ..api.errors import ClientError
 from ..api.failover import write_once
-from ..resources import tags
+from ..api.objects import list_nodes
+from ..api.parts import node_state_of
+from ..api.polling import PATIENCE, poll_until
+from ..api.schema import Node
+from ..resources import history, tags
+from ..resources.stack_variables import list_variables
+from ..rules.variable_expiry import EXPIRY_NOTICE
 from .changes import Plan
 from .checking import read_route_warnings
 from .deployment import Deployment
-from .failure import return_on_failure
-from .phases.building import Build, build_and_plan, build_release, plan_and_fetch
+from .moving.lock import hold_lock
+from .phases.building import Build, build_and_plan, plan_and_fetch
 from .phases.confirming import confirm_release, list_routed_services
-from .phases.locking import lock_stack, report_kills, require_same_variables
-from .phases.planning import plan_release
-from .phases.recording import describe_origin, record_release
-from .phases.releasing import announce_release, apply_release
+from .phases.planning import MovingRelease, Release, plan_release
+from .phases.releasing import digest_deployment, explain_failure, report_kills, submit_release
 from .previews import PreviewSteps
-from .stack_files import deploy_stack_file
+from .rollout.following import REMOVE, Order, plan_again_if_overtaken
+
+Result = TypeVar("Result")
 
 
-def deploy_project(deployment: Deployment, build: Build = build_and_plan) -> None:
-    """Run the phases. One that is entered also has an end, which follows the later phases even if they fail."""
+def deploy(deployment: Deployment) -> None:
+    """Deploy a project, a preview or a stack file, and wait as the options say. Raises ClientError."""
+    _check_tags(deployment)
     with contextlib.ExitStack() as ends:
-        enter = ends.enter_context
-        lock = enter(lock_stack(deployment))
-        enter(report_kills(deployment))
-        release = plan_and_fetch(deployment)
-        origin, is_news = describe_origin(deployment, release)
-        recorder = enter(record_release(deployment, release, lock, origin, is_news))
-        release = build_release(deployment, release, recorder, build)
-        release = enter(release.hand_over(deployment, lock, recorder.entry_id))
-        rollout = announce_release(deployment, release, lock, recorder)
-        enter(return_on_failure(deployment, release, rollout, lock, recorder))
-        apply_release(deployment, rollout, lock)
-        late_error = confirm_release(deployment, release, rollout)
-    if late_error:
-        raise late_error
+        build: Build = build_and_plan
+        if target := deployment.desired.preview:
+            preview = PreviewSteps(deployment, target)
+            ends.enter_context(preview.hold_preview())
+            build = preview.seed_and_build
+        with report_kills(deployment), explain_failure(deployment):
+            plan_again_if_overtaken(lambda: _release_stack(deployment, build))
+            if not deployment.desired.stack_file:
+                confirm_release(deployment)
+
+
+def _release_stack(deployment: Deployment, build: Build) -> None:
+    """Follow the release of the same files if one is running, and submit a new one otherwise."""
+    digest, follower, desired = digest_deployment(deployment), deployment.follower, deployment.desired
+    if same := follower.await_turn(deployment.options.timeout, digest):
+        deployment.tell(f"Following the release that {same['User']} has begun with the same files.")
+        deployment.outcome.number = same["Number"]
+        follower.follow(same, desired.variables.get("confidential", {}))
+        return
+
+    def prepare() -> Release:
+        return _repeat_after_failover(deployment, lambda: build(deployment, plan_and_fetch(deployment)))
+
+    release = prepare()
+    with contextlib.ExitStack() as ends:
+        if isinstance(release, MovingRelease):  # its last steps need this client, so no other may just follow it
+            held = hold_lock(deployment.client, desired.name, deployment.options.timeout, follower.show_wait)
+            lock, digest = ends.enter_context(held), ""
+            release = ends.enter_context(prepare().hand_over(deployment, lock))
+        deployment.outcome.warnings += deployment.consent.warn_of_unused()
+        submit_release(deployment, release, digest)
+
+
+def _repeat_after_failover(deployment: Deployment, step: Callable[[], Result]) -> Result:
+    """Run a step that changes no service, until one manager has seen all of it. A lost one takes its images along."""
+    client = deployment.client
+    while True:
+        deployment.images.forget_all()
+        failovers = client.count_failovers()
+        try:
+            result = step()
+            if client.count_failovers() == failovers:
+                return result
+        except ClientError:
+            if client.count_failovers() == failovers:
+                raise
+        # Until the leader knows which hosts are up, the tasks and images of a lost host count.
+        poll_until(lambda: list_nodes(client), lambda nodes: not any(map(_is_in_doubt, nodes)), PATIENCE, 0.5)
+
+
+def _is_in_doubt(node: Node) -> bool:
+    state, reachability = node_state_of(node), node.get("ManagerStatus", {}).get("Reachability")
+    return state == "unknown" or (state == "ready" and reachability == "unreachable")
 
 
 def _check_tags(deployment: Deployment) -> None:
@@ -49,29 +98,35 @@ def _check_tags(deployment: Deployment) -> None:
         write_once(lambda: tags.check_tags(deployment.client, deployment.desired.name))
 
 
-def deploy(deployment: Deployment) -> None:
-    """Deploy a project, a preview or a stack file, and wait as the options say. Raises ClientError."""
-    _check_tags(deployment)
-    if deployment.desired.stack_file:
-        deploy_stack_file(deployment)
-    elif target := deployment.desired.preview:
-        preview = PreviewSteps(deployment, target)
-        with preview.hold_preview():
-            deploy_project(deployment, preview.seed_and_build)
-    else:
-        deploy_project(deployment)
-
-
 def plan_dry_run(deployment: Deployment) -> Plan:
-    """Return the checked plan. It changes nothing and takes no lock. Raises ClientError."""
+    """Return the checked plan. It changes nothing. Raises ClientError."""
     target, outcome = deployment.desired.preview, deployment.outcome
     if target and not target["exists"]:
         return PreviewSteps(deployment, target).plan_new_preview()
     _check_tags(deployment)
-    if deployment.access.ask("/swarm"):
-        require_same_variables(deployment)
-    plan = deployment.takeover.repeat_step(lambda: plan_release(deployment), deployment.images.forget_all).plan
+    plan = _repeat_after_failover(deployment, lambda: plan_release(deployment)).plan
     outcome.warnings += deployment.consent.warn_of_unused()
     if unchanged := list_routed_services(deployment.desired) - {change.name for change in plan.services.values()}:
         outcome.warnings += read_route_warnings(deployment.client, plan, unchanged)
     return plan
+
+
+def remove_stack(deployment: Deployment) -> None:
+    """Remove the stack and its history. `desired` is an empty stack file, and the options prune. Raises ClientError."""
+    client, options, follower = deployment.client, deployment.options, deployment.follower
+
+    def remove() -> Release:
+        follower.await_turn(options.timeout)
+        release = plan_release(deployment)
+        if release.plan.changes:
+            order = Order(REMOVE, release.state, release.plan, {"Timeout": options.timeout, "Waits": options.wait})
+            follower.carry_out(order, deployment.services)
+        return release
+
+    with report_kills(deployment):
+        release = plan_again_if_overtaken(remove)
+    state = release.state
+    if state.history or release.plan.changes:
+        history.delete_history(client, state.stack)
+    if state.history and list_variables(client, state.stack):
+        deployment.outcome.warnings.append(f"the stored variables of {state.stack} stay. {EXPIRY_NOTICE}")

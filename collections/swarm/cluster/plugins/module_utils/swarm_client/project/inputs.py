@@ -10,8 +10,8 @@ from functools import cache
 
 from ..compose.project import Project
 from ..compose.uses import Uses, find_source
-from ..deploy.rollout.lock import identify_user
 from ..resources import inputs
+from ..resources.origins import identify_user
 
 MOST_BYTES = 80_000
 """Limit for the sources. The history refuses much more, and further inputs are not compared."""

@@ -16,9 +16,8 @@ from ..compose.builds import Build
 from ..compose.content import Content, MergedFiles
 from ..compose.folder_kinds import is_inside
 from ..compose.project import Project
-from ..deploy.rollout.lock import identify_user
 from ..resources.inputs import CHECKOUT, PROJECT, is_env_name, name_folder
-from ..resources.origins import Lineage, Origin, Source
+from ..resources.origins import Lineage, Origin, Source, identify_user
 from ..resources.repositories import normalize_remote
 from .inputs import describe_inputs
 

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import getpass
+import os
+import socket
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 
@@ -95,6 +98,15 @@ class Entry(Revision):
 
     def has_deployed(self, service: str) -> bool:
         return has_deployed(self.commit, service)
+
+
+def identify_user() -> str:
+    """Return USER@HOST of the user who deploys."""
+    try:
+        user = getpass.getuser()
+    except (KeyError, OSError):  # a container's user may have no name
+        user = str(os.getuid())
+    return f"{user}@{socket.gethostname()}"
 
 
 def parse_entry(found: Deployment) -> Entry:

@@ -8,6 +8,7 @@ restores the old spec.
 from __future__ import annotations
 
 from dataclasses import dataclass
+from typing import Any
 
 from ..api.answers import Json
 from ..rules.values import SECOND
@@ -122,6 +123,18 @@ def _has_given_up(spec: Json, tasks: list[Json]) -> bool:
     is_limited = policy.get("Condition") == "none" or bool(policy.get("MaxAttempts"))
     unfinished = [task for task in tasks if task["Status"]["State"] != "complete"]
     return is_limited and bool(unfinished) and all(task["DesiredState"] == "shutdown" for task in unfinished)
+
+
+def describe_obstacle(service: Any, verdict: Verdict, tasks: list[Any]) -> str:
+    """Say why a service has not converged. The verdict counts only the tasks of the newest spec, but `tasks` are all:
+    older ones may serve, or have caused a rollback."""
+    state, message = read(service, "UpdateStatus.State") or "", read(service, "UpdateStatus.Message")
+    if "rollback" in state and verdict.kind == FAILED:
+        return str(describe(service["Spec"]["Name"], verdict.running, verdict.desired, state, message, tasks))
+    running = {it["ID"] for it in tasks if it["Status"]["State"] == it["DesiredState"] == "running"}
+    old = len(running - set(verdict.marker)) if state in ("updating", "paused") else 0
+    both = f"tasks running the new version, and {old} the old one"
+    return verdict.text.replace("tasks running", both, 1) if old else verdict.text
 
 
 def describe(name, running, desired, state, message, tasks, word="running"):

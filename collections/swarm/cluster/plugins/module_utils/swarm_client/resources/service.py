@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from typing import Any
 
 from ..api.answers import Json
 from ..api.client import by_name
@@ -347,32 +348,32 @@ class Services:
             return " ".join(error.reason.split()).rstrip(".")
         return "only a host's copy was found" if answer.get("StandIn") else answer.get("LoginError", "")
 
-    def _choose_sender(self, service, spec):
-        """Return the client that declares a service. The cluster stores any login that it sends, so a login that needs
-        a proof goes only with the label that `log_in` has set."""
+    def choose_login(self, service: Any, spec: Any) -> str:
+        """Return the login that goes with a service's new spec, or "". The cluster stores any login that it gets, so
+        one that needs a proof goes only with the label that `log_in` has set."""
         image, label = read(spec, IMAGE) or "", _without_login(spec)[1]
         header, current = self.logins.find_header(image), read(service, "Spec")
         if not header:
-            return self.client
+            return ""
         if self._needs_proof(image, current):
             is_proven = label and self.logins.make_label(header, label) == label
-            return self.client.with_login(header) if is_proven else self.client
+            return header if is_proven else ""
         if self._should_store_login(image, current):
-            return self.client.with_login(header)
+            return header
         # An update without a header keeps the stored login, and hosts would send that to the new registry.
-        return self.client.with_login(encode_login(Login(parse_registry(image)))) if current else self.client
+        return encode_login(Login(parse_registry(image))) if current else ""
 
-    def send(self, service, spec, shares_routes=False):
+    def send(self, service, spec):
         """Create the service, or update the one that was read. Records the server's warnings.
 
         An update that has not succeeded does not become the target of a rollback."""
-        client = self._choose_sender(service, spec)
-        query = {"shareRoutes": "1"} if shares_routes else {}
+        login = self.choose_login(service, spec)
+        client = self.client.with_login(login) if login else self.client
         if service is None:
-            answer = client.post("/services/create", spec, **query)
+            answer = client.post("/services/create", spec)
         else:
             version = service["Version"]["Index"]
-            query |= {"keepPrevious": "1"} if read(service, "UpdateStatus.State") else {}
+            query = {"keepPrevious": "1"} if read(service, "UpdateStatus.State") else {}
             answer = client.post(f"/services/{service['ID']}/update", spec, version=version, **query)
         self.warnings.extend((answer or {}).get("Warnings") or [])
 
@@ -442,21 +443,9 @@ class Services:
         judged = {**service, "UpdateStatus": {}} if service.get("UpdateStatus") == past_rollback else service
         return service, rollout.evaluate(judged, tasks, self.client.get("/nodes"))
 
-    def _describe_rollback(self, service: Json, verdict: rollout.Verdict) -> str:
-        """The tasks that have caused a rollback are no longer up to date, so the verdict lacks their errors."""
+    def _describe_obstacle(self, service: Json, verdict: rollout.Verdict) -> str:
         tasks = self.client.get("/tasks", filters={"service": {service["ID"]: True}})
-        state, message = read(service, "UpdateStatus.State"), read(service, "UpdateStatus.Message")
-        return str(rollout.describe(service["Spec"]["Name"], verdict.running, verdict.desired, state, message, tasks))
-
-    def _describe_progress(self, service: Json, verdict: rollout.Verdict) -> str:
-        """The verdict counts only the tasks of the newest spec, although older ones may serve."""
-        if read(service, "UpdateStatus.State") not in ("updating", "paused"):
-            return verdict.text
-        tasks = self.client.get("/tasks", filters={"service": {service["ID"]: True}})
-        running = {it["ID"] for it in tasks if it["Status"]["State"] == it["DesiredState"] == "running"}
-        old = len(running - set(verdict.marker))
-        both = f"tasks running the new version, and {old} the old one"
-        return verdict.text.replace("tasks running", both, 1) if old else verdict.text
+        return rollout.describe_obstacle(service, verdict, tasks)
 
     def wait(self, name, fresh, timeout, rolled_back=False):
         """Wait for a successful verdict and return it. After a change (`fresh`), tasks must outlast the monitor window.
@@ -473,12 +462,11 @@ class Services:
             if rolled_back and state == "rollback_completed" and verdict.running == verdict.desired:
                 return verdict
             if verdict.kind == rollout.FAILED and not (rolled_back and state == "rollback_completed"):
-                describe = self._describe_rollback if "rollback" in state else self._describe_progress
-                raise ClientError(describe(service, verdict))
+                raise ClientError(self._describe_obstacle(service, verdict))
             hold = verdict.hold / SECOND if fresh or verdict.last_failure > recently else 0.0
             lasted = stability.measure((verdict.kind, verdict.marker), time.monotonic())
             if not rolled_back and verdict.has_converged(lasted, hold):
                 if not verdict.desired and mode_of(service["Spec"]) == "global":
                     self.warnings.append(f"the global service {name} runs on no node; check its placement")
                 return verdict
-        raise ClientError(f"not converged after {timeout} s. {self._describe_progress(service, verdict)}")
+        raise ClientError(f"not converged after {timeout} s. {self._describe_obstacle(service, verdict)}")

@@ -111,16 +111,17 @@ class Consent:
         """Return the findings with the allowed ones marked. It asks only while a yes can lead to a change."""
         found = list(dict.fromkeys(findings))
         if self.ask and all(it.severity is not Severity.ERROR for it in found):
-            for words in dict.fromkeys(it.words for it in found if it.stops and not self._covers(it)):
+            for words in dict.fromkeys(it.words for it in found if it.stops and not self.covers(it)):
                 if not self.ask([it for it in found if it.stops and it.words == words]):
                     break
                 self.words.add(words)
-        found = [replace(it, is_allowed=self._covers(it)) for it in found]
+        found = [replace(it, is_allowed=self.covers(it)) for it in found]
         for words in dict.fromkeys(it.words for it in found if it.is_allowed):
             self.waived[words] = "; ".join(it.fact for it in found if it.is_allowed and it.words == words)
         return found
 
-    def _covers(self, finding: Finding) -> bool:
+    def covers(self, finding: Finding) -> bool:
+        """Return whether the user has allowed a finding."""
         is_flagged = finding.kind.flag in self.flags and not finding.ignores_flag
         return finding.severity is Severity.CONSENT and (finding.words in self.words or is_flagged)
 

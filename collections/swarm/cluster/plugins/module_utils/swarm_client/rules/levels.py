@@ -10,6 +10,7 @@ OLDEST = 8
 """The lowest level of a cluster that this release can use or upgrade."""
 
 SAFE_DEFAULTS = 9
+RELEASE_OBJECTS = 9  # the leader carries out each change of a stack
 
 
 def describe_too_old(level: int) -> str:

@@ -13,12 +13,11 @@ from ...api.client import Client
 from ...api.errors import ApiError, ClientError, Kind
 from ...api.objects import list_services, list_tasks
 from ...api.parts import labels_of
-from ...api.schema import FolderState, Service, VolumeInfo
-from ...resources.volumes import list_managed_volumes
+from ...api.schema import FolderState, VolumeInfo
 from ...rules.folders import SCRATCH, is_in_scratch
 from ..desired import Desired, ProjectFolder
 from ..image.images import query_each
-from ..state import NO_FILES, Donor, State, VolumeFiles, make_stack_filter
+from ..state import NO_FILES, Donor, State, VolumeFiles
 from . import merges
 from .project_folders import (
     CONTENT,
@@ -155,17 +154,6 @@ def _preview_takeover(client: Client, folder: ProjectFolder, donor: Donor) -> Vo
         return VolumeFiles(is_due=True, donor=donor)
     answer = client.post(_make_node_path(donor.node, f"copies/{donor.task}"), folder["listing"], target=donor.target)
     return replace(merges.parse_preview(answer, folder), donor=donor)
-
-
-def check_merged_files(client: Client, stack: str, services: Iterable[Service]) -> list[str]:
-    """Return a message for each volume that lacks the services' files after a rollout."""
-    if not (wanted := merges.collect_wanted_versions([service["Spec"] for service in services])):
-        return []
-    managed = list_managed_volumes(client)
-    tasks = list_tasks(client, filters=make_stack_filter(stack))
-    state = State(stack, volumes=managed, tasks=tasks)
-    state = replace(state, volume_files=read_volume_files(client, state, wanted))
-    return list(merges.describe_missing_files(wanted, state))
 
 
 def describe_folder_versions(client: Client, desired: Desired, before: State) -> list[str]:

@@ -153,19 +153,6 @@ class BuiltImages:
         self.found.clear()
         self._former.clear()
 
-    def forget_lost(self) -> set[str]:
-        """Forget the builds that no host has after a failover, so that `build` makes them again. Return them."""
-        self._former.clear()
-        ids = {digest: image["Id"] for digest, image in self.found.items()}
-        references = {digest: f"{self._repository}:{digest}@{image}" for digest, image in ids.items()}
-        lost = {digest for digest, reference in references.items() if not is_on_a_host(self._client, reference)}
-        needed = set(lost)
-        for digest, build in reversed(self._builds.items()):
-            if digest in needed and not self._is_local:  # a build needs its bases under their names on this host
-                needed.update(build["bases"])
-        self.found = {digest: {"Id": image} for digest, image in ids.items() if digest not in needed}
-        return lost
-
     def _inspect_image(self, name: str) -> Json | None:
         try:
             return dict(self._engine.get(f"/images/{name}/json"))

@@ -12,11 +12,10 @@ from ...api.polling import Tell, ignore
 from ...api.schema import ImageSafety
 from ...api.waits import PATIENCE
 from ...resources import image_copies
-from ..state import State
 
 
 def await_spares(
-    client: Client, state: State, timeout: float, built: Collection[str] = (), tell: Tell = ignore
+    client: Client, stack: str, timeout: float, built: Collection[str] = (), tell: Tell = ignore
 ) -> list[str]:
     """Wait for the spare copies, and return warnings about impossible ones. `built`: the ids of this run's builds.
     Raises ClientError if a copy is still under way after `timeout` seconds."""
@@ -30,10 +29,10 @@ def await_spares(
         is_due = image_copies.is_under_way(image) or (image["State"] == "unseen" and is_ours)
         return is_due and not has_one_host()  # there, no copy outlasts the loss of the host
 
-    images = image_copies.await_copies(client, min(timeout, PATIENCE), is_busy, stack=state.stack)
+    images = image_copies.await_copies(client, min(timeout, PATIENCE), is_busy, stack=stack)
     if busy := list(filter(is_busy, images)):
         tell(f"The services run. Waiting until the hosts have spare copies of {_format_images(busy)}.")
-        images = image_copies.await_copies(client, timeout - PATIENCE, is_busy, stack=state.stack)
+        images = image_copies.await_copies(client, timeout - PATIENCE, is_busy, stack=stack)
     if busy := list(filter(is_busy, images)):
         raise ClientError(
             "the services are deployed, "

@@ -71,10 +71,3 @@ def review_updates(desired: Desired, state: State, plan: Plan) -> Iterator[Findi
             yield Finding(NO_IMAGE, image_name(given["image"]), fact, remedy)
     if any(not recipe["folder"] for recipe in desired.builds.values()):
         plan.notes.append("With --min-age, builds keep their base images.")
-
-
-def list_failed_images(desired: Desired, state: State, plan: Plan, started: Sequence[str], culprit: str) -> list[str]:
-    """Return the new images that a failure counts against: the failed service's, or else all that have started."""
-    new = {short: image_of(plan.services[short].spec) for short in started if not desired.steps[short]["build"]}
-    new = {short: it for short, it in new.items() if "@" in it and it != image_of(state.find_spec(short))}
-    return [new[culprit]] if culprit in new else sorted(set(new.values()))

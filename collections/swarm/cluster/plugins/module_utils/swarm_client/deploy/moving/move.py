@@ -21,10 +21,10 @@ from ...resources import image_copies, volume_changes
 from ..changes import Plan
 from ..desired import Desired, Options
 from ..image.images import collect_images, query_each
-from ..rollout.lock import Lock
 from ..state import State
 from .heritage import list_host_names
 from .host import ComposeHost
+from .lock import Lock
 from .mounts import DataPlan
 from .project import Project
 from .record import Record, RecordStore

@@ -16,9 +16,9 @@ from ...resources import survey, volume_changes, volumes
 from ...resources.service import Services
 from ..deployed import plan_down, read_deployed
 from ..desired import Desired, Options
-from ..rollout.applying import Applier
-from ..rollout.lock import Lock
+from ..rollout.following import REMOVE, Follower, Order
 from .host import ComposeHost
+from .lock import Lock
 from .mounts import DataPlan
 from .record import Record, RecordStore
 
@@ -59,10 +59,11 @@ def _require_data_at_home(client: Client, data: DataPlan, record: Record) -> Non
 
 
 def _remove_stack(client: Client, stack: str, options: Options, lock: Lock) -> None:
-    access = Access(client, False, options.timeout)
-    applier = Applier(access, Services(client), lock, options, [])
-    for change in plan_down(read_deployed(access, stack), []).changes:
-        applier.apply_change(change)
+    follower = Follower(client, stack)
+    follower.await_turn(options.timeout)
+    lock.confirm()
+    state = read_deployed(Access(client, False, options.timeout), stack)
+    follower.carry_out(Order(REMOVE, state, plan_down(state, []), {"Timeout": options.timeout}), Services(client))
     survey.await_release(client, stack)
 
 

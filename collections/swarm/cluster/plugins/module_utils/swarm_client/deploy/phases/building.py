@@ -6,24 +6,19 @@ from collections.abc import Callable
 from dataclasses import replace
 
 from ...api.errors import ClientError
-from ...resources.history import Recorder
 from ..changes import BuildImage
 from ..deployment import Deployment
 from ..image.build_limit import limit_builder
 from ..rollout.fetching import NewImages, pull_to_manager
 from .planning import Release, plan_release
 
-Build = Callable[[Deployment, Release, str], Release]
-"""The phase "build" with one manager. The last argument is the run's id in the history."""
+Build = Callable[[Deployment, Release], Release]
+"""The phase "build" with one manager."""
 
 
 def plan_and_fetch(deployment: Deployment) -> Release:
     """Show the plan, refuse images that no host can get, and pull those of services that stop first."""
-    return deployment.takeover.repeat_step(lambda: _plan_and_fetch(deployment, ""), deployment.images.forget_all)
-
-
-def _plan_and_fetch(deployment: Deployment, own_entry: str) -> Release:
-    release = plan_release(deployment, own_entry)
+    release = plan_release(deployment)
     deployment.outcome.is_first = not any(it.result in ("succeeded", "submitted") for it in release.state.history)
     deployment.frontend.show_plan(release.plan)
     pulled = NewImages(deployment.services, deployment.desired, release.state, release.plan).pull(deployment.tell)
@@ -32,25 +27,10 @@ def _plan_and_fetch(deployment: Deployment, own_entry: str) -> Release:
     return replace(release, is_provisional=bool(pulled))
 
 
-def build_release(deployment: Deployment, release: Release, recorder: Recorder, build: Build) -> Release:
-    """Return the final release. After a failover, `build` begins again with a new plan."""
-
-    def plan_again() -> None:
-        nonlocal release
-        deployment.images.forget_all()
-        release = _plan_and_fetch(deployment, recorder.entry_id)
-
-    final = deployment.takeover.repeat_step(lambda: build(deployment, release, recorder.entry_id), plan_again)
-    deployment.outcome.warnings += deployment.consent.warn_of_unused()
-    if final.plan.changes:  # the first plan may have had none
-        recorder.begin()
-    return final
-
-
-def build_and_plan(deployment: Deployment, release: Release, own_entry: str) -> Release:
+def build_and_plan(deployment: Deployment, release: Release) -> Release:
     """Provide the images, and plan again if there are new ones, because an image has an id and VOLUMEs."""
     if provide_images(deployment, release):
-        release = plan_release(deployment, own_entry)
+        release = plan_release(deployment)
         deployment.frontend.show_plan(release.plan)
     return release
 

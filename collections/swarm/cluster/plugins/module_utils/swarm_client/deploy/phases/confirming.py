@@ -1,10 +1,9 @@
-"""The phase "confirm": wait for routes, volumes and spare images, and look at all services once more."""
+"""The phase "confirm": after a release has succeeded, wait for routes, volumes and spare images. It changes nothing."""
 
 from __future__ import annotations
 
 from ...api.answers import Json
 from ...api.client import Client
-from ...api.errors import ClientError
 from ...api.objects import list_tasks
 from ...api.polling import Tell, ignore, poll_until
 from ...api.schema import VolumeInfo
@@ -17,34 +16,22 @@ from ..deployment import Deployment
 from ..desired import Desired
 from ..image.spares import await_spares
 from ..rollout.reports import list_urls
-from ..rollout.rolling import POLL, Rollout
 from ..state import make_stack_filter
-from .planning import Release
 
+POLL = 0.15  # seconds
 SETTLE_SECONDS = 20
 """How long a deployment waits for the owners of volumes, and for certificates."""
 
 
-def confirm_release(deployment: Deployment, release: Release, rollout: Rollout) -> ClientError | None:
-    """Raise RolloutError if a service has failed meanwhile. Any error of the waits is returned, because the history
-    must still keep a deployment whose services run. A failover outdates both results, so they are repeated."""
-    client, show = deployment.client, deployment.frontend.show_progress
-    while True:
-        failovers, late_error = client.count_failovers(), None
-        if deployment.takeover.is_due():
-            rollout.confirm_services(show)
-        try:
-            _await_results(deployment, release)
-        except ClientError as error:
-            late_error = error
-        if deployment.options.wait:
-            rollout.confirm_services(show)
-        if client.count_failovers() == failovers:
-            deployment.outcome.addresses = rollout.addresses
-            return late_error
+def confirm_release(deployment: Deployment) -> None:
+    """Report on a release that has succeeded, and wait for its watch if the user has asked for that."""
+    deployment.follower.note_addresses()
+    _await_results(deployment)
+    if deployment.options.waits_for_watch:
+        deployment.follower.await_watch(deployment.desired.variables.get("confidential", {}))
 
 
-def _await_results(deployment: Deployment, release: Release) -> None:
+def _await_results(deployment: Deployment) -> None:
     """Look at what a running task does not show: its routes, its volumes, and what its predecessor wrote."""
     client, desired, outcome, tell = deployment.client, deployment.desired, deployment.outcome, deployment.tell
     if routed := list_routed_services(desired):
@@ -54,14 +41,14 @@ def _await_results(deployment: Deployment, release: Release) -> None:
     told = "\n".join(outcome.warnings)
     problems = [(entry["url"], text) for entry in outcome.urls for text in entry["problems"]]
     outcome.warnings += [f"{url}: {text}" for url, text in problems if text not in told]
-    if release.plan.volumes:
-        outcome.warnings += _await_volumes(client, release.plan.volumes, tell)
+    if outcome.plan.volumes:
+        outcome.warnings += _await_volumes(client, outcome.plan.volumes, tell)
     if any(folder["kind"] == CONTENT for folder in desired.folders):
         services = deployment.list_own_services()
         tasks = list_tasks(client, filters=make_stack_filter(desired.name))
         outcome.warnings += writes.warn_of_lost_writes(services, tasks)
     built = {image["Id"] for image in deployment.images.found.values()}
-    outcome.warnings += await_spares(client, release.state, deployment.options.timeout, built, tell)
+    outcome.warnings += await_spares(client, desired.name, deployment.options.timeout, built, tell)
 
 
 def list_routed_services(desired: Desired) -> set[str]:

@@ -60,3 +60,8 @@ def _find_reopened_data(spec: ServiceSpec, former: dict[str, KeptService], state
     earlier = [it["Spec"] for name, it in former.items() if name == spec["Name"] or name not in state.services]
     sources = (conversions.find_converted_data(state, it, spec) for it in earlier)
     return min(filter(None, sources), default="")
+
+
+def describe_staying(reasons: dict[str, str]) -> list[str]:
+    """Return a line for each service that keeps the version of the failed release."""
+    return [f"{name} is not rolled back, because {reason}" for name, reason in reasons.items()]

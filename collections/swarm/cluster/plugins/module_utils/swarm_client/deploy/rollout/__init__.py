@@ -1,1 +1,1 @@
-"""Applies the changes of a plan, and waits until the services are ready."""
+"""Submits a plan as a release, and shows what the cluster does with it."""

@@ -23,9 +23,8 @@ from ..data.new_volumes import stops_a_task
 from ..desired import Desired, Options
 from ..image.images import collect_images, is_on_a_host, pull_image
 from ..image.platforms import describe_mismatch, has_other_image, select_suited_nodes
-from ..progress import READY, WAITING, Status
+from ..progress import READY, WAITING, Status, list_unmet_dependencies
 from ..state import State
-from .rolling import list_unmet_dependencies
 
 NEXT = "/swarm-agent/v1/images/next"
 

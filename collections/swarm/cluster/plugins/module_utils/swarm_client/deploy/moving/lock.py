@@ -1,4 +1,4 @@
-"""Lets one deployment of a stack run at a time.
+"""Lets one client at a time move a Compose project into a stack.
 
 The lock is a config, because only one client can create a name, in every release. Its holder updates it every few
 seconds. A client that sees no update for EXPIRY seconds removes it. So no two clocks are compared.
@@ -8,32 +8,23 @@ from __future__ import annotations
 
 import base64
 import contextlib
-import getpass
 import os
-import socket
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 
 from ...api.client import Client
 from ...api.errors import ApiError, ClientError
 from ...api.failover import write_once
 from ...api.parts import labels_of
+from ...api.polling import Tell
 from ...api.schema import Config, ConfigSpec
+from ...resources.origins import identify_user
 from ...rules.locks import name_lock
 from ...rules.words import format_stamp
 
 EXPIRY, RENEWAL, POLL = 30.0, 5.0, 0.5  # seconds
 HOLDER = "swarm.deploy.holder"
-
-
-def identify_user() -> str:
-    """Return USER@HOST of the user who deploys."""
-    try:
-        user = getpass.getuser()
-    except (KeyError, OSError):  # a container's user may have no name
-        user = str(os.getuid())
-    return f"{user}@{socket.gethostname()}"
 
 
 def _find_config(client: Client, name_or_id: str) -> Config | None:
@@ -51,7 +42,7 @@ class Lock:
         """Raise ClientError unless this client still has the lock. It may have slept, as a laptop does."""
         config = _find_config(self._client, self._id)
         if config is None:
-            raise ClientError("this deployment has lost its lock, so another one may have overtaken it; deploy again")
+            raise ClientError("this move has lost its lock, so another one may have overtaken it; deploy again")
         return config
 
     def renew_until(self, over: threading.Event) -> None:
@@ -66,8 +57,8 @@ class Lock:
 
 
 @contextlib.contextmanager
-def hold_lock(client: Client, stack: str, timeout: float, waiting: Callable[[str], None]) -> Iterator[Lock]:
-    """Hold a stack's lock. `waiting` is told about each other holder. Raises ClientError after `timeout` seconds."""
+def hold_lock(client: Client, stack: str, timeout: float, waiting: Tell) -> Iterator[Lock]:
+    """Hold the lock of a stack's move. `waiting` is told about each other holder. Raises ClientError."""
     config_id = _take_lock(client, stack, timeout, waiting)
     lock, over = Lock(client, config_id), threading.Event()
     threading.Thread(target=lock.renew_until, args=(over,), daemon=True).start()
@@ -79,7 +70,7 @@ def hold_lock(client: Client, stack: str, timeout: float, waiting: Callable[[str
             client.delete(f"/configs/{config_id}")
 
 
-def _take_lock(client: Client, stack: str, timeout: float, waiting: Callable[[str], None]) -> str:
+def _take_lock(client: Client, stack: str, timeout: float, waiting: Tell) -> str:
     name, me = name_lock(stack), f"{identify_user()} (process {os.getpid()})"
     token = base64.b64encode(f"{me} {os.urandom(8).hex()}".encode()).decode()  # two containers can have the same `me`
     body: ConfigSpec = {"Name": name, "Labels": {HOLDER: me}, "Data": token}
@@ -92,7 +83,7 @@ def _take_lock(client: Client, stack: str, timeout: float, waiting: Callable[[st
     while True:
         if other := _find_config(client, name):  # a read comes first, because it waits out an election
             since = format_stamp(other["CreatedAt"])
-            text = f"{labels_of(other).get(HOLDER, 'somebody')} has been deploying {stack} since {since}"
+            text = f"{labels_of(other).get(HOLDER, 'somebody')} has been moving {stack} from Compose since {since}"
             waiting(text)
             if not _await_release(client, other, deadline):
                 raise ClientError(f"{text}, and has not finished; nothing was changed")

@@ -1,0 +1,128 @@
+"""What one look at a release gets, and what it may decide."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+from functools import cached_property, partial
+from typing import TYPE_CHECKING, Any
+
+from msgspec.structs import replace
+
+from swarm_agent.manager.feeds import HostReports
+from swarm_agent.model.errors import ClusterError
+from swarm_agent.model.stack.deployments import Deployment
+from swarm_agent.model.stack.releases import Attempt, Release, ReleasePhase, ReleaseStep
+from swarm_agent.model.stack.site_checks import SiteQuestion, SiteResult
+from swarm_agent.store.tx import Tx
+from swarm_agent.store.view import Reader
+from swarm_client.api.client import Client
+
+from . import records
+from .stopwatch import Stopwatch
+
+if TYPE_CHECKING:
+    from swarm_client.deploy.state import VolumeFiles
+
+Write = Callable[[Tx], object]
+
+
+@dataclass(frozen=True)
+class HostFacts:
+    """What only the hosts know. `quotes` are from logs, `written` is by task, and `volume_files` by volume."""
+
+    quotes: list[str] = field(default_factory=list)
+    written: dict[str, list[str]] = field(default_factory=dict)
+    volume_files: dict[str, VolumeFiles] = field(default_factory=dict)
+
+
+@dataclass
+class Memory:
+    """What the leader remembers of a release's phase. Losing it only makes a new leader wait longer."""
+
+    stopwatch: Stopwatch
+    excused: Mapping[str, float] = field(default_factory=dict)  # as for Stopwatch.advance
+    refusals: dict[str, ClusterError] = field(default_factory=dict)  # of the last try of each step, by its id
+    site: tuple[SiteQuestion, SiteResult] | None = None
+    facts: HostFacts | None = None
+    notes: Any = None  # the phase's own
+
+
+@dataclass(frozen=True)
+class Surroundings:
+    """What a leader's releases share. `is_alive`: whether gossip hears a node."""
+
+    rng: random.Random
+    reports: HostReports
+    gossip_port: int
+    is_alive: Callable[[str], bool | None]
+
+
+@dataclass(frozen=True)
+class Look:
+    """One moment of a release. `now` is in seconds of the leader's own clock, and `stamp` is the time of day."""
+
+    view: Reader
+    release: Release
+    memory: Memory
+    around: Surroundings
+    now: float
+    stamp: str
+
+    @cached_property
+    def steps(self) -> list[ReleaseStep]:
+        """The present steps, in their order."""
+        return records.list_steps(self.view, self.release, self.release.batch)
+
+    @cached_property
+    def submitted(self) -> list[ReleaseStep]:
+        return records.list_steps(self.view, self.release, 0)
+
+    @cached_property
+    def entry(self) -> Deployment:
+        return records.read_entry(self.view, self.release)
+
+    @property
+    def attempt(self) -> Attempt:
+        return self.release.attempts[-1]
+
+    @property
+    def waited(self) -> float:
+        return self.memory.stopwatch.read()
+
+    @property
+    def cancellation(self) -> str:
+        """The cause of the failure if a user has cancelled the release, and it is not yet going back."""
+        is_due = self.release.cancelled_by and self.release.batch == 0
+        return f"{self.release.cancelled_by} has cancelled the release" if is_due else ""
+
+    def read_site(self, question: SiteQuestion) -> SiteResult:
+        """Return the routers' last answer to a question of an earlier decision."""
+        asked, result = self.memory.site or (None, SiteResult())
+        return result if asked == question else SiteResult()
+
+
+@dataclass(frozen=True)
+class Decision:
+    """The next step of a release. The leader's loop carries out its parts in this order."""
+
+    question: SiteQuestion | None = None  # for the routers
+    inquiry: Callable[[Client], HostFacts] | None = None  # for the hosts
+    steps: Mapping[str, Write] = field(default_factory=dict)  # each is a step together with its mark, by the step's id
+    preparations: Sequence[Write] = ()  # have no effect without the transition, and may be repeated
+    transition: Write | None = None  # to another phase
+    news: Release | None = None  # the release with its present progress
+
+
+def go_on(release: Release, phase: ReleasePhase) -> Decision:
+    return Decision(transition=partial(records.enter_phase, release=release, phase=phase))
+
+
+def with_attempt(release: Release, **changes: Any) -> Release:
+    """Return the release with these changes of its last attempt."""
+    return replace(release, attempts=[*release.attempts[:-1], replace(release.attempts[-1], **changes)])
+
+
+def with_notice(release: Release, text: str) -> Release:
+    return release if not text or text in release.notices else replace(release, notices=[*release.notices, text])

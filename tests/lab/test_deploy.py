@@ -88,13 +88,14 @@ def test_a_compose_project_is_deployed_and_updated(lab, manager, laptop, tmp_pat
     assert "+ service shop_migrate (replicated-job)" in deploy(project, laptop, "--dry-run")
     assert manager.docker("stack ls --format {{.Name}}").out == ""
 
-    # Ctrl-C during the first deployment leaves what the next run continues.
+    # Ctrl-C during the first deployment leaves it running, and the next run follows it.
     with deploying.start(project, laptop) as process:
         assert any("waiting for db" in line for line in process.stdout)
         process.send_signal(signal.SIGINT)
-        assert "run the command again" in process.communicate()[0] and process.returncode == 130
+        assert "continues in the cluster" in process.communicate()[0] and process.returncode == 130
     output = deploy(project, laptop)
     assert f"http://{manager.address}:8080" in output and "Building" not in output and "horse" not in output
+    assert "Following the release" in output
     for host in lab:
         eventually(lambda host=host: page(host) == "code 1, schema 1, hello")
     with pytest.raises(ConnectionRefusedError):
@@ -133,11 +134,11 @@ def test_a_compose_project_is_deployed_and_updated(lab, manager, laptop, tmp_pat
     # Another laptop goes back to the first version. The failed migration does not hold it back, and no old one runs.
     other = deploying.RemoteProject(manager, tmp_path / "elsewhere", laptop)
     results = [entry["Result"] for entry in json.loads(other.type("swarm -p shop history --json"))]
-    assert results == ["interrupted", "succeeded", "succeeded", "failed"]
+    assert results == ["succeeded", "succeeded", "failed"]
     runs = manager.docker("service ps -q shop_migrate").out
     with requests_to(lab) as answers:
         other.type("swarm -p shop restart web")
-        output = other.type("swarm -p shop rollback 2 --yes")
+        output = other.type("swarm -p shop rollback 1 --yes")
     assert set(answers) == {new, migrated} and "No migration or other job runs: migrate" in output
     assert manager.docker("service ps -q shop_migrate").out == runs and page(manager) == migrated
     assert versions(manager)["shop_web"]["TaskTemplate"] == {**first["shop_web"]["TaskTemplate"], "ForceUpdate": 1}

@@ -183,7 +183,7 @@ def test_two_deployments_at_once_run_one_after_the_other(manager, project):
             outputs = first.stdout.read(), second.stdout.read()
     assert f"(process {first.pid}) has been deploying twice" in told
     assert (first.returncode, second.returncode) == (0, 0), outputs
-    assert twice.inside("web", "echo $V") == ["2"] and "lock" not in manager.docker("config ls").out
+    assert twice.inside("web", "echo $V") == ["2"] and manager.docker("config ls -q").out == ""
 
 
 def test_objects_that_exist_are_used_and_each_port_has_its_address(lab, manager, project):

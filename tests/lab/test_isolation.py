@@ -333,7 +333,7 @@ def test_a_deployment_names_its_key_and_needs_a_grant_for_a_privilege(team, lab)
     assert eventually(lambda: "first" in blog.type("swarm logs").splitlines()[-1])
     assert all("ci" in it["User"].split() for it in team.admin.get(f"{OURS}/deployments?stack=blog"))
     audit = team.follower.exec("journalctl -u swarm-agent -o cat | grep swarm_agent.audit").lines
-    assert any("POST /services/create" in line and "blog_web" in line and "key ci" in line for line in audit)
+    assert any(f"POST {OURS}/releases" in line and "blog" in line and "key ci" in line for line in audit)
 
     for host in lab:
         host.exec(f"mkdir -p {specs.HOST_FOLDER}; echo allowed > {specs.HOST_FOLDER}/file")
@@ -395,8 +395,8 @@ def test_the_same_calls_work_on_a_keys_own_stack_and_delete_no_data(team):
     assert done >= {
         *(f"POST /{kind}/create" for kind in ("services", "secrets", "configs", "networks")),
         *(f"POST /{kind}/{{id}}/update" for kind in ("secrets", "configs")),
-        *("POST /containers/{id}/exec", "POST /runs", "POST /deployments", "POST /variables/{id}"),
-        *("POST /retired/{id}/revive", "POST /volumes/{id}/backups", "DELETE /services/{id}"),
+        *("POST /containers/{id}/exec", "POST /runs", "POST /releases", "POST /variables/{id}"),
+        *("POST /volumes/{id}/backups", "DELETE /services/{id}"),
     }
     backups = team.admin.get(f"{OURS}/volumes/shop_data/backups")
     assert team.shop.snapshot in [it["ID"] for it in backups["Snapshots"]]

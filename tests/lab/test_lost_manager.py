@@ -15,6 +15,7 @@ pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
 
 ALPINE = "localhost:5000/alpine"  # a deployment asks the registry, and this one is the host itself
 HISTORY = "swarm history --json"
+RELEASES = f"curl -s --unix-socket /run/swarm-agent/docker.sock http://agent{deploying.RELEASES}?stack=fetching"
 
 
 @pytest.fixture(scope="module")
@@ -52,29 +53,31 @@ def make_project(lab, hosts, home, name, web, **more):
 
 
 @contextlib.contextmanager
-def deploying_through_a_failover(project, earlier=0):
+def deploying_through_a_failover(project, *earlier):
     with project.started("swarm deploy 2>&1") as process:
         yield
         output = process.communicate()[0]
     print(output)
     assert process.returncode == 0 and "has stopped answering; continuing with" in output
-    assert [entry["Result"] for entry in json.loads(project.type(HISTORY))] == ["succeeded"] * (earlier + 1)
+    assert [entry["Result"] for entry in json.loads(project.type(HISTORY))] == [*earlier, "succeeded"]
 
 
-def test_during_a_build_and_a_waiting_deployment_does_not_get_the_lock(lab, hosts, tmp_path):
+def test_during_a_build_and_a_rival_with_the_same_files_makes_no_second_release(lab, hosts, tmp_path):
     project = make_project(lab, hosts, tmp_path, "building", {"build": "."})
     project.write("Dockerfile", "FROM alpine\nRUN sleep 11 && echo built > /mark")
     with contextlib.ExitStack() as stack:
         with deploying_through_a_failover(project):
             eventually(lambda: hosts[0].exec("pgrep -xf 'sleep 11'"), 120)
             rival = stack.enter_context(project.started(f"swarm deploy --host ssh://root@{hosts[2].address} 2>&1"))
-            assert any("Waiting" in line for line in rival.stdout)
+            eventually(lambda: hosts[2].exec("pgrep -xf 'sleep 11'"), 120)
             hosts[0].kill()
-        assert "no changes" in rival.stdout.read()
-    assert project.inside("web", "cat /mark") == ["built"]
+        output = rival.communicate()[0]
+        assert rival.returncode == 0, output
+    assert project.inside("web", "cat /mark") == ["built"] and len(tasks(hosts[1], "building_web")) == 1
+    assert len(json.loads(project.type(HISTORY))) == 1
 
 
-def test_with_an_access_key_during_a_migration_while_only_that_manager_has_the_files(lab, hosts, tmp_path):
+def test_with_an_access_key_during_a_migration_after_only_that_manager_has_got_the_files(lab, hosts, tmp_path):
     for host in hosts:
         host.engine(f"tag alpine {ALPINE}")
     web = {"image": ALPINE, "volumes": ["./site:/site"], "labels": {"swarm.volumes.content": "/site"}}
@@ -93,16 +96,17 @@ def test_with_an_access_key_during_a_migration_while_only_that_manager_has_the_f
     assert project.inside("web", "cat /site/mark") == ["sent"] and len(tasks(hosts[1], "keyed_migrate")) == 1
 
 
-def test_while_a_task_fetches_its_image_from_that_manager(lab, hosts, tmp_path):
+def test_while_a_second_host_fetches_the_image_from_that_manager(lab, hosts, tmp_path):
     project = make_project(lab, hosts, tmp_path, "fetching", {"build": "."})
     project.write("Dockerfile", "FROM alpine\nRUN echo old > /mark")
     project.type("swarm deploy")
     [old] = hosts[1].docker("service inspect fetching_web").json
     project.write("Dockerfile", "FROM alpine\nRUN head -c 20000000 /dev/urandom > /bulk && echo built > /mark")
     hosts[0].exec("tc qdisc replace dev eth0 root tbf rate 8mbit burst 64kb latency 50ms")
-    with deploying_through_a_failover(project, earlier=1):
-        eventually(lambda: tasks(hosts[1], "fetching_web")[1:], 120)
+    with deploying_through_a_failover(project, "succeeded", "failed"):
+        eventually(lambda: "Waiting until a second host has the image" in hosts[1].exec(RELEASES).out, 120)
+        assert len(tasks(hosts[1], "fetching_web")) == 1
         hosts[0].kill()
-    assert project.inside("web", "cat /mark") == ["built"] and len(tasks(hosts[1], "fetching_web")) > 2
+    assert project.inside("web", "cat /mark") == ["built"] and len(tasks(hosts[1], "fetching_web")) == 2
     [new] = hosts[1].docker("service inspect fetching_web").json
     assert read(new["PreviousSpec"], IMAGE) == read(old["Spec"], IMAGE)

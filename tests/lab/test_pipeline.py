@@ -185,8 +185,10 @@ def test_a_failed_build_shows_its_cause(runner):
         runner.project.push("Dockerfile", "COPY", "RUN echo the cause: $((6 * 7)); false\nCOPY"), "-B main"
     )
     runner.project.push("Dockerfile", "RUN echo.*\n", "")
+    history = runner.step("swarm history --json").json
     done = runner.step("swarm deploy --json", code=1)
     assert done.json["Result"] == "failed" and "the cause: 42" in done.err
+    assert [it["Number"] for it in runner.step("swarm history --json").json] == [it["Number"] for it in history]
 
 
 def test_the_workflow_for_gitlab_deploys_and_rolls_back_while_a_manager_is_down(lab, runner):

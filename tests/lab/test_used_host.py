@@ -44,7 +44,7 @@ class Owner(deploying.RemoteProject):
     def move_until(self, step):
         """Run the move, and let the client die at a step. The test does not wait for its lock to expire."""
         self.type(f"{sys.executable} -c '{KILLED_BEFORE}' {step} deploy --allow move:shop >/dev/null 2>&1", code=9)
-        self.manager.docker("config rm shop.deploy-lock")
+        self.manager.docker("config rm shop.move-lock")
 
     def reboot(self):
         self.manager.kill()
@@ -167,7 +167,7 @@ def test_compose_can_take_over_from_a_killed_move(owner):
 
 def test_a_killed_move_continues_with_the_newest_data(owner):
     owner.move_until("moving.host:ComposeHost remove_networks")
-    owner.move_until("rollout.rolling:Rollout run")
+    owner.move_until("rollout.following:Follower submit")
     owner.move_until("moving.host:ComposeHost remove_containers")
     owner.reboot()
 

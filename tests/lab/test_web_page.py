@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
+from functools import partial
 
 import pytest
 from playwright.sync_api import Browser, Page, expect
@@ -11,6 +12,7 @@ from playwright.sync_api import Browser, Page, expect
 from swarm_client.api.client import Client
 from tests.support.browserkit import PATIENCE, browser, opened, served
 from tests.support.clusterkit import BRIEFLY, cluster, running, tasks
+from tests.support.deploying import submit_release
 from tests.support.labkit import Host, Lab
 from tests.support.waiting import eventually
 
@@ -187,9 +189,10 @@ def test_a_stack_has_its_services_and_deployments(page: Page, host1: Host) -> No
     show(page, "")
     host1.docker(f"service create --detach --name {stack}_worker --label com.docker.stack.namespace={stack} whoami")
     client, history = Client(str(host1.socket())), "/swarm-agent/v1/deployments"
-    for about, result in (({"User": SCRIPT, "Commit": "0123456789ab-dirty"}, "failed"), ({"Restores": 1}, "succeeded")):
-        begun = client.post(history, {"Stack": stack, **about})
-        client.post(f"{history}/{begun['ID']}/end", {"Result": result})
+    submit = partial(submit_release, client.get, client.post, stack)
+    missing = {"Action": "follow", "Kind": "service", "Name": f"{stack}_missing"}
+    assert submit(missing, User=SCRIPT, Commit="0123456789ab-dirty")["Result"] == "failed"
+    assert submit(Restores=1)["Result"] == "succeeded"
 
     names = page.locator(".services h3, .services .name")
     expect(names).to_have_text([stack, "worker", "Without a stack", "chatty", "web"])

@@ -12,7 +12,7 @@ import pytest
 from tests.releases.starts import LAST
 from tests.support import s3, stand_ins
 from tests.support.labkit import ROOT, run
-from tests.support.released_notes import installed, upgrade_under_load
+from tests.support.released_notes import OLD_CLIENT, installed, upgrade_under_load
 from tests.support.upgrading import containers
 from tests.support.waiting import eventually
 
@@ -110,10 +110,9 @@ def test_either_command_finds_the_logs_of_tasks_that_ended_under_the_release(not
         assert re.findall(r"logged-(\w+)", found) == ["first", "second", "third"]
 
 
-def test_the_next_deployment_of_either_command_replaces_no_container(lab, notes):
+def test_the_next_deployment_replaces_no_container(lab, notes):
     before = containers(lab)
     notes.project.deploy()
-    notes.deploy_with_the_release()
     assert containers(lab) == before
     rows = notes.project.type("swarm history").splitlines()[1:4]
     assert [row.split()[0] for row in rows if "succeeded" in row] == ["1", "2", "3"]
@@ -158,9 +157,18 @@ def test_the_backups_of_the_release_are_proved_and_restored(notes):
     eventually(lambda: read(notes, "/data/file") == ["early"], 120)
 
 
-def test_the_command_of_the_release_still_deploys(notes):
+def test_the_command_of_the_release_is_refused_before_any_change(lab, notes):
+    def take_stock():
+        return containers(lab), notes.project.type(
+            "swarm history; swarm docker config ls -q; swarm docker secret ls -q"
+        )
+
     edit(notes.project, "fifth")
-    notes.deploy_with_the_release()
+    before = take_stock()
+    for verb in ("deploy", "rollback --yes", "restart", "stop", "scale web=1", "down"):
+        assert OLD_CLIENT in notes.type_with_the_release(f"swarm {verb}", code=1)
+    assert take_stock() == before
+    notes.project.deploy()
     assert (versions(notes), notes.records()) == (["fifth"] * 3, ["from the release"])
     notes.project.type("swarm rollback --yes")
     assert notes.page()[0] == "third"

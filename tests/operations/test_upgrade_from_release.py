@@ -16,12 +16,14 @@ import yaml
 from ansible_collections.swarm.cluster.plugins.module_utils import feature_level
 
 from swarm_agent.model import levels
+from swarm_client.rules.levels import RELEASE_OBJECTS
 from tests.releases.starts import LAST
 from tests.support import deploying
 from tests.support.checkouts import Checkout
 from tests.support.clusterkit import http, outside, running
 from tests.support.labkit import Host, Lab
 from tests.support.playbooks import Played
+from tests.support.released_notes import OLD_CLIENT
 from tests.support.upgrading import Load, containers
 from tests.support.waiting import eventually
 
@@ -149,7 +151,7 @@ def site(lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Site:
     return site
 
 
-def test_the_command_works_on_the_release(site, tmp_path):
+def test_the_command_reads_the_release_and_says_that_a_change_needs_the_upgrade(site, tmp_path):
     me = deploying.RemoteProject(site.first, tmp_path, deploying.laptop(site.lab, tmp_path, site.first))
     assert me.type("swarm -p shop ps --services --status running") == "web"
     assert "host3" in me.type("swarm -p shop logs; swarm status")
@@ -157,6 +159,10 @@ def test_the_command_works_on_the_release(site, tmp_path):
     me.write("compose.yaml", "services: {web: {image: whoami, volumes: [./www:/www]}}")
     me.write("www/index", "page")
     me.type("swarm -p new deploy --dry-run")
+    if site.level < RELEASE_OBJECTS:
+        for words in ("-p new deploy", "-p shop restart", "-p shop down"):
+            assert "swarm upgrade" in me.type(f"swarm {words}", code=1)
+    assert declared(site.first) == site.objects
 
 
 def test_an_upgraded_host_can_go_back_while_others_are_old(site):
@@ -197,6 +203,16 @@ def test_the_same_command_lines_then_change_nothing(site):
     assert set(site.new("playbooks/upgrade.yml").changed.values()) == {0}
     again = site.new("playbooks/services.yml", "--diff", *site.extra(**DECLARED))
     assert set(again.changed.values()) == {0}, again.stdout
+
+
+def test_the_collection_of_the_release_is_refused_before_it_changes_a_stack(site):
+    if site.level >= RELEASE_OBJECTS:
+        pytest.skip("the release submits its stacks as this checkout does")
+    stack = {"name": "shop", "definition": {"services": {"web": WEB | {"environment": {"EDITION": "2"}}}}}
+    arguments = "playbooks/services.yml", *site.extra(swarm_services_stacks=[stack])
+    refused = site.release.play(site.folder / "hosts.yml", *arguments, check=False)
+    assert refused.returncode != 0 and OLD_CLIENT in " ".join(refused.stdout.split()), refused.stdout
+    assert declared(site.first) == site.objects
 
 
 def test_the_release_is_now_too_old_to_install(site):

@@ -14,7 +14,7 @@ from tests.releases.starts import LAST
 from tests.support import deploying, server_images, used_host
 from tests.support.checkouts import Checkout
 from tests.support.labkit import ROOT
-from tests.support.released_notes import installed, read_level, upgrade_under_load
+from tests.support.released_notes import OLD_CLIENT, installed, read_level, upgrade_under_load
 from tests.support.upgrading import containers
 from tests.support.waiting import eventually
 
@@ -114,14 +114,18 @@ def test_the_messages_survive_the_next_restart(site):
     assert eventually(lambda: list_messages(site.first), 240)["messages"] == MESSAGES
 
 
-def test_the_command_and_the_playbook_of_the_release_still_work(lab, site):
+def test_the_release_still_declares_services_but_only_the_new_command_deploys(lab, site):
     notes, before = site.notes, containers(lab)
     again = notes.release.play(notes.inventory, "playbooks/services.yml", "-e", DECLARED)
     assert set(again.changed.values()) == {0}
-    site.queue.type(f"PYTHONPATH={notes.release.python_path} swarm deploy")
-    assert containers(lab) == before
+    assert OLD_CLIENT in site.queue.type(f"PYTHONPATH={notes.release.python_path} swarm deploy", code=1)
     notes.project.type("""sed -i 's/^TITLE = .*/TITLE = "later"/' app/web.py""")
-    notes.type_with_the_release("mv .env ../env; swarm deploy --preview one; mv ../env .env")
+    notes.project.type("mv .env ../env")
+    previews = notes.project.type("swarm preview ls --json")
+    for name in ("one", "two"):
+        assert OLD_CLIENT in notes.type_with_the_release(f"swarm deploy --preview {name}", code=1)
+    assert (containers(lab), notes.project.type("swarm preview ls --json")) == (before, previews)
+    notes.project.type("swarm deploy --preview one; mv ../env .env")
     page = notes.project.type("swarm exec --preview one web wget -q -O - http://127.0.0.1:8000/")
     assert page.splitlines() == ["later", "- from the release"]
     assert list_messages(site.first)["messages"] == MESSAGES

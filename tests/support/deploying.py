@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import secrets
 import shutil
 import signal
 import subprocess
@@ -11,8 +12,10 @@ import textwrap
 from tests.support.buildx import configure_buildx
 from tests.support.clusterkit import cluster, running
 from tests.support.labkit import ROOT
+from tests.support.waiting import eventually
 
 COMMAND = (sys.executable, "-m", "swarm_cli", "deploy")
+RELEASES = "/swarm-agent/v1/releases"
 
 
 def shop(folder):
@@ -41,6 +44,24 @@ def deploy(project, variables, *arguments, code=0):
     print(output)
     assert process.returncode == code, output
     return output
+
+
+def submit_release(get, post, stack, *steps, **entry):
+    """Submit a release with a client's two calls, and return its last report. Without steps, it only gets an entry."""
+    services = [it for it in get("/services") if it["Spec"]["Labels"].get("com.docker.stack.namespace") == stack]
+    submission = {
+        "ID": secrets.token_hex(12),
+        "Stack": stack,
+        "User": entry.get("User", ""),
+        "Entry": {"Stack": stack, **entry},
+        "SeenEntry": max((it["Number"] for it in get(f"/swarm-agent/v1/deployments?stack={stack}")), default=0),
+        "SeenServices": {it["ID"]: it["Version"]["Index"] for it in services},
+        "Steps": steps,
+        "Total": len(steps),
+    }
+    path = f"{RELEASES}/{post(RELEASES, submission)['ID']}"
+    eventually(lambda: get(path)["Result"])
+    return get(path)
 
 
 def project_cluster(lab):

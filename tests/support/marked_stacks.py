@@ -12,7 +12,7 @@ from urllib.parse import quote
 
 from swarm_agent.model.service.depends_on import STACK
 from tests.support.access import Caller, administrator
-from tests.support.deploying import RemoteProject
+from tests.support.deploying import RemoteProject, submit_release
 from tests.support.waiting import eventually
 
 OURS = "/swarm-agent/v1"
@@ -159,8 +159,7 @@ def _retire_a_secret(admin: Caller, stack: str, text: str) -> str:
     template = {"ContainerSpec": {"Image": "alpine", "Secrets": [mounted]}}
     spec = {"Name": name, "Labels": labels, "TaskTemplate": template, "Mode": {"Replicated": {"Replicas": 0}}}
     admin.post("/services/create", spec)
-    entry = admin.post(f"{OURS}/deployments", {"Stack": stack})
-    admin.post(f"{OURS}/deployments/{entry['ID']}/end", {"Result": "succeeded"})
+    assert submit_release(admin.get, admin.post, stack)["Result"] == "succeeded"
     assert admin.send("DELETE", f"/services/{name}").ok and admin.send("DELETE", f"/secrets/{id_}").ok
     return id_
 

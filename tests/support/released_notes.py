@@ -16,6 +16,9 @@ from tests.support.records import SAVED, Site, Writers, post, violations
 from tests.support.upgrading import containers
 from tests.support.waiting import eventually
 
+OLD_CLIENT = "upgrade the command swarm, or the Ansible collection"
+"""What an upgraded cluster advises when the release's client wants to change a stack."""
+
 
 @dataclass
 class Notes:
@@ -26,9 +29,9 @@ class Notes:
     def deploy_with_the_release(self):
         self.project.deploy(PYTHONPATH=self.release.python_path, DOCKER_HOST=f"unix://{self.project.manager.socket()}")
 
-    def type_with_the_release(self, script):
+    def type_with_the_release(self, script, code=0):
         """Run a script in which `swarm` is the release's command, and return its output."""
-        return self.project.type(f"export PYTHONPATH={self.release.python_path}; {script}")
+        return self.project.type(f"export PYTHONPATH={self.release.python_path}; {script}", code)
 
     def type_with_key(self, name, script, code=0):
         """Run a script that logs in with the access key in the file `name`, which is beside the project's folder."""

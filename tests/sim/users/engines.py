@@ -1,4 +1,4 @@
-"""What the API hears from the hosts' engines and agents, and from the registry. Every image exists."""
+"""What the API hears from the hosts' engines and agents, and from the registry. It has every image but builds."""
 
 import contextlib
 import hashlib
@@ -12,6 +12,7 @@ from swarm_agent.model.stack.logs import LogLine, LogNotice, NoticeKind
 from swarm_agent.model.times import SECOND, rfc3339
 from swarm_agent.system.engine import EngineGone
 
+from .builds import is_built
 from .project import PUBLISHED, SITE, STACK
 
 REPOSITORIES = ("app", "curl", "mariadb", "nginx", "wiki")
@@ -37,16 +38,19 @@ class Engines:
 
     @contextlib.asynccontextmanager
     async def open(self, client, method, path, query=None, *_body, **_options):
-        """Stand in for `EngineHttp.open`. The name of a client for another host ends with the node's id."""
+        """Stand in for `EngineHttp.open`. A client has its host's name, or one that ends with the node's id."""
         node_id = client.socket.rpartition(" ")[2]
-        host = self._world.by_id(node_id) if "node " in client.socket else self._world.hosts["host1"]
+        host = self._world.by_id(node_id) if "node " in client.socket else self._world.hosts[client.socket]
         if not host.powered:
             raise EngineGone(f"{host.name} does not answer")
-        yield self.answer(host, path, query or {})
+        yield self.answer(host, path, query or {}, method)
 
-    def answer(self, host, path, query):
+    def answer(self, host, path, query, method="GET"):
         path = re.sub(r"^/v1\.\d+", "", unquote(path.partition("?")[0]))
         path = path.replace(f"/{PUBLISHED}/", f"/{PUBLISHED}@{self._world.publisher.versions[-1].digest}/")
+        name = path.removeprefix("/images/").removesuffix("/json").removesuffix("/tag")
+        if path.startswith("/images/") and (is_built(name) or (self._world.project.builds and name.startswith("app:"))):
+            return self._answer_for_build(host.images, name, query, method)
         match path.strip("/").split("/"):
             case ["_ping" | "version" | "info"] | ["images", "create"] | ["swarm-agent", "v1", "own-survey", _]:
                 return Reply(200, {})
@@ -69,6 +73,17 @@ class Engines:
             case ["swarm-agent", "v1", "logs", "host"]:
                 return Reply(200, b"".join(encode(it) + b"\n" for it in self._search_logs(host, query)))
         return Reply(404, {"message": f"no such object: {path}"})
+
+    @staticmethod
+    def _answer_for_build(images, name, query, method):
+        if (image := images.find(name)) is None:
+            return Reply(404, {"message": f"No such image: {name}"})
+        if method == "POST":
+            images.names[f"{query['repo']}:{query['tag']}"] = image
+        elif method == "DELETE":
+            del images.names[name]
+        tags = [tag for tag, tagged in images.names.items() if tagged == image]
+        return Reply(200, {"Id": image, "RepoTags": tags, "Config": {}, "Os": "linux", "Architecture": "amd64"})
 
     def _search_logs(self, host, query):
         yield LogNotice(NoticeKind.SOURCES)

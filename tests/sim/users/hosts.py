@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from swarm_agent.model import times
 from swarm_agent.model.backup.backup_messages import BackupOrders, BackupReport, JobProgress, PartResult
 from swarm_agent.model.backup.backups import JobAction, Snapshot
-from swarm_agent.model.image.image_copies import ImageOrders, ImageReport, stamp_of
+from swarm_agent.model.image.image_copies import ImageOrders
 from swarm_agent.model.objects import ContainerStatus, TaskStatus
 from swarm_agent.model.routing.answer_checks import AnswerCheckOrders
 from swarm_agent.model.routing.route_messages import RouterNews, RouterReport, Routes
@@ -19,6 +19,7 @@ from tests.sim import volume_host
 from tests.sim.orchestration_world import EXIT_ERROR
 from tests.unit.api.kit import make_node
 
+from .builds import HostImages
 from .project import STACK
 from .site import HostRouter
 
@@ -29,7 +30,7 @@ class Host(volume_host.Host):
     def __init__(self, world, node_id, name):
         super().__init__(world, node_id, name)
         self.router = HostRouter(world.site, self)
-        self._programs = world.programs
+        self._programs, self.images = world.programs, HostImages(world)
         self._backup_results = {}  # by the ids of the job and the volume
 
     def power_off(self):
@@ -47,6 +48,8 @@ class Host(volume_host.Host):
                 self._write()
                 while self.orders is not None and (self._volume_step() or self._task_step() or self._program_step()):
                     self.world.step()
+                if self.images.orders is not None:
+                    self.report(self.images.report())
                 self._talk()
 
     # --- the session -------------------------------------------------------------------------------------------------
@@ -71,7 +74,8 @@ class Host(volume_host.Host):
             self.router.serves, self.world.site.table = True, message.table
             self.report(RouterNews(RouterReport(digest=message.table.digest)))
         elif isinstance(message, ImageOrders):
-            self.report(ImageReport(stamp=stamp_of(message.needed), found={}))
+            self.images.orders = message
+            self.report(self.images.report())
         elif isinstance(message, BackupOrders):
             jobs = [JobProgress(id=it.id, results=list(map(self._do_job, it.parts))) for it in message.orders]
             self.report(BackupReport(jobs=jobs))
@@ -79,7 +83,8 @@ class Host(volume_host.Host):
     # --- programs ----------------------------------------------------------------------------------------------------
 
     def _set(self, task, state, error=""):
-        if state in (S.READY, S.RUNNING) and "-missing@" in task.spec.container.image:
+        image = task.spec.container.image
+        if state in (S.READY, S.RUNNING) and ("-missing@" in image or not self.images.fetch(image)):
             self.containers.pop(task.id, None)
             state, error = S.REJECTED, "No such image"
         if state is S.RUNNING and task.id not in self._programs.processes:

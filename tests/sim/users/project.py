@@ -77,6 +77,8 @@ class Project:
     key: bool = False  # the command logs in with an access key
     rolls_back: bool = False  # the failure action of the service that swarm_service declares
     continues: bool = False  # that action, unless it rolls back
+    managers: bool = False  # all three hosts are managers
+    builds: bool = False  # the command builds the application's image on its manager
     is_near: bool = False  # the client's requests take little time, so it polls more often
 
     @property
@@ -104,6 +106,7 @@ class Project:
         route = {"expose": [80], "labels": {"swarm.http.host": "${SITE:-shop.test}"}}
 
         def run(program, **more):
+            more |= {"build": "app"} if self.builds else {}
             return {"image": version.image, "command": program, "environment": {"BANNER": "${BANNER:-}"}, **more}
 
         services = {web: run("web", depends_on=needs, deploy={"replicas": 2}, secrets=["token"], restart="always")}

@@ -9,17 +9,19 @@
 7. Nothing waits for what can no longer happen.
 8. No data and no other stack is touched without consent, and harmless steps need none.
 9. No old version opens a volume that a newer one has converted, unless the user orders that.
+10. A release ends as it would have, whoever dies, and runs no migration twice. So a dead client excuses nothing.
 
 Each exception says why the product is right there.
 """
 
 import re
-from dataclasses import dataclass
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
 
 from .programs import SLOW_START
 from .project import PAGES, STACK, Flaw
 from .sight import Sight
-from .terminal import KILLED, Result
+from .terminal import INTERRUPTED, KILLED, Result
 
 LONGEST_OUTAGE = 60  # seconds for which a release that can be seen to fail may cost the visitors
 TIMED_OUT = re.compile("not ready after|not converged after")
@@ -39,6 +41,31 @@ def require(condition, rule, claim, details=""):
         raise Violation(rule, claim, details)
 
 
+def judge_client(result, release):
+    """Return the result by which a command is judged. After a fault, that is the one of its release."""
+    if release is None or release.result == "dropped":
+        return result
+    # The watch may have taken it back since.
+    has_succeeded = release.result == "succeeded" or release.watch_seconds
+    require(
+        result.code or has_succeeded or " cancel" in result.line or " rollback" in result.line,
+        1,
+        "exit code 0, but the release has failed",
+    )
+    if not result.struck:
+        return result
+    code, lines = int(release.result != "succeeded"), [release.cause, *release.quotes, *release.report]
+    text = "\n".join([*release.notices, *release.warnings, "error: " * code + "\n".join(lines)])
+    is_cut_short = (
+        result.code in (KILLED, INTERRUPTED)
+        and result.struck.startswith(("POST", "GET"))
+        and "/releases" in result.struck
+        and not result.struck.endswith("/seen")
+    )
+    lost_host = result.struck if result.has_lost_host else ""
+    return replace(result, code=code, text=text, struck=lost_host, is_of_cluster=True, is_cut_short=is_cut_short)
+
+
 @dataclass(frozen=True)
 class Act:
     """One command, with the stack before it and at its exit. `outage`: the seconds in which a working page failed."""
@@ -47,6 +74,7 @@ class Act:
     result: Result
     after: Sight
     outage: float = 0
+    migrations: Sequence = ()  # the versions of those that have started
 
     @property
     def is_undisturbed(self):
@@ -55,8 +83,7 @@ class Act:
 
     @property
     def went_forward(self):
-        """A killed client has said it only in the history."""
-        return "went forward again" in self.result.error or getattr(self.new_entry, "aftermath", "") == "forward"
+        return "went forward again" in self.result.error
 
     @property
     def new_entry(self):
@@ -115,13 +142,17 @@ class StackRules:
         self._was_starting = False  # its backend was slow, and had no health check
         self._was_calm = False  # the status had no problems before the last command
         self._has_returned = False  # the last command was a failed release that has gone back from there
-        self._unfinished_target = 0  # the deployment that a rollback has not finished restoring
+        self._unseen_rollback = None  # the number of a rollback whose client has not seen it succeed
         self._is_first_open = False  # a first release of all services has failed, and none has succeeded since
-        self._unjudged = {}  # what an interrupted release has left, and no deployment of some services has replaced
+        self._unjudged = {}  # what a release could not take back, and no deployment of some services has replaced
 
     def judge_any(self, act, may_wait):
         self._has_returned = False
         require(act.after.others == act.before.others, 8, "another stack has changed")
+        if act.before.has_all_hosts and not act.result.has_lost_host:  # a job of a lost host starts again elsewhere
+            require(len(set(act.migrations)) == len(act.migrations), 10, "a migration has run twice")
+        left = act.new_entry and act.new_entry.result in ("running", "interrupted")
+        require(not left or "--force" in act.result.line, 10, "a release was left half done")
         if act.is_undisturbed and not has_stuck_migration(act.after) and not may_wait:
             require(not TIMED_OUT.search(act.result.error), 7, "a command waited until its timeout")
 
@@ -146,7 +177,6 @@ class StackRules:
             self._was_starting = is_starting
             if not is_excepted and not has_warned:  # nobody need have seen what the other services have broken
                 self._judge_pages(act)
-        # The stuck migration of an interrupted release may start only now.
         elif act.is_undisturbed and (Flaw.LOCK in version.flaws or not has_stuck_migration(after)):
             # Only some services of a broken stack may be refused, or fail because of the others.
             is_possible = is_whole or (act.before.declared == self._home and wanted.keys() <= self._home.keys())
@@ -156,11 +186,11 @@ class StackRules:
             is_possible = is_possible and (is_whole or not LACKS_MIGRATION.search(result.error))
             require(not (version.is_good and is_possible), 6, "a good release has failed")
             self._judge_failure(act, wanted, version)
-        if act.is_undisturbed and has_stuck_migration(after):
+        if act.is_undisturbed and has_stuck_migration(after) and not result.is_of_cluster:
             self._require_migration_named(result.error, "the error")
         self._was_calm = False
         if is_whole and act.new_entry is not None:
-            has_returned = "created again" in result.error  # as after an interrupted `down`
+            has_returned = "created again" in result.error  # as after the removal of a service
             is_first = self._is_first_open or not (act.before.declared or has_returned)
             self._is_first_open = is_first and act.new_entry.result != "succeeded"
         self._note_ending(act)
@@ -188,8 +218,7 @@ class StackRules:
             good = self._good[max(self._good)]
             changed = {name for name in before | after if before.get(name) != after.get(name)}
             left = {name for name in changed | self._unjudged.keys() if after.get(name) != good.get(name)}
-            created = changed - before.keys() if act.result.code == KILLED else set()
-            self._unjudged = {name: after.get(name) for name in left | created}
+            self._unjudged = {name: after.get(name) for name in left}
         else:
             self._unjudged = {}
 
@@ -235,14 +264,21 @@ class StackRules:
         result, after = act.result, act.after
         last_good = self._good[max(self._good)] if self._good else None
         if result.code == 0:
-            restored = self._good.get(int(re.findall(r"runs deployment (\d+)", result.text)[-1]))
+            said = re.findall(r"runs deployment (\d+)", result.text) or [act.new_entry.restores]
+            restored = self._good.get(int(said[-1]))
             if restored is not None:  # else the cluster has found it, as a stack that had no history
                 require(after.runs(restored), 1, "a rollback has not restored its version", after.running)
             if restored is None or self._has_route(restored):  # else the plan has shown that the route goes
                 require("/" in after.pages or "/" not in act.before.pages, 1, "a rollback has taken the site down")
-        entry, is_retry = act.new_entry, bool(self._unfinished_target) and number is None
-        if is_retry and entry is not None:
-            require(entry.restores == self._unfinished_target, 2, "the retry of a rollback has another target")
+        entry = act.new_entry
+        if self._unseen_rollback == (number,) and not result.struck:
+            require(
+                entry is None and after.declared == act.before.declared, 2, "the retry of a rollback goes further back"
+            )
+        if entry is not None or not result.struck:
+            self._unseen_rollback = (
+                (number,) if result.is_of_cluster and result.code == 0 and result.is_cut_short else None
+            )
         follows_rollback = any(it.restores not in (0, max(self._good, default=0)) for it in act.before.entries[-1:])
         is_repair = self._has_failed and number is None and not follows_rollback
         is_repair = is_repair and act.is_undisturbed and "--allow" not in result.error
@@ -256,20 +292,17 @@ class StackRules:
         if entry is not None:
             self._is_first_open = self._is_first_open and entry.result != "succeeded"
             self._note_unjudged(act, self._unjudged)
-            is_meant = entry.result != "failed" or number is None  # else the user may want to undo it
-            if entry.result != "succeeded" and is_meant and entry.restores != max(self._good, default=0):
-                self._unfinished_target = entry.restores
 
     def may_refuse_rollback(self, act, number):
         """Return whether going back is worse, as when the version needs a dropped column: data is never undone."""
-        target = self._good.get(number or self._unfinished_target or max(self._good, default=0))
+        target = self._good.get(number or max(self._good, default=0))
         return target is not None and (is_worse(target, act.after) or is_worse(target, act.before))
 
     def _note_ending(self, act):
         """A command that has left no entry has changed nothing, and the cluster cannot know that it has failed."""
         entry, after = act.new_entry, act.after
         if entry is not None:
-            self._unfinished_target = 0
+            self._unseen_rollback = self._unseen_rollback if entry.restores else None
         if entry is not None and entry.result == "succeeded":
             self._good[entry.number] = self._home = after.declared
             self._pages, self._has_failed = after.pages, False
@@ -284,7 +317,7 @@ class StackRules:
     def note_removal(self, act):
         if act.after.declared != act.before.declared or act.new_entry is not None:
             self._home, self._pages, self._has_failed = None, frozenset(), False
-            self._unfinished_target, self._unjudged = 0, {}
+            self._unseen_rollback, self._unjudged = None, {}
         if not act.after.declared:
             self._is_first_open = False
         if not act.after.entries:

@@ -65,10 +65,11 @@ class Run:
 def draw_sequence(seed):
     """Each sequence uses only some kinds of steps, so that these meet each other often."""
     rng = random.Random(seed)
-    chances = {"visitors": 0.8, "migration": 0.7, "healthcheck": 0.7, "key": 0.25, "is_near": 0.05}
+    chances = {"visitors": 0.8, "migration": 0.7, "healthcheck": 0.7, "key": 0.25, "is_near": 0.05, "builds": 0.3}
     project = Project(**{it.name: rng.random() < chances.get(it.name, 0.5) for it in fields(Project)})
+    project = replace(project, builds=project.builds and not project.key)  # a key builds with its own engine
     if seed % UPDATES_EVERY == UPDATES_EVERY - 1:
-        project = Project(database=True, visitors=project.visitors, key=project.key)
+        project = Project(database=True, visitors=project.visitors, key=project.key, managers=project.managers)
         fault_rate = rng.choice([0, 0.2, 0.5])
         first, *steps = draw_database_steps(rng) if seed // UPDATES_EVERY % 2 else draw_update_steps(rng)
         return Sequence(project, (first, *(_disturb(it, rng, fault_rate) for it in steps)), seed)

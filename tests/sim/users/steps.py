@@ -65,14 +65,14 @@ class Command(Step):
 
     def choose(self, user, line, module, *, as_admin=False, **options):
         """Return the run of the command line, or of the module that does the same."""
-        if self.by_module:
+        if self.by_module and not (user.project.builds and "file" in options):  # a module builds with the docker CLI
             return user.terminal.play(module, self.fault, **options)
         return user.terminal.type(line, self.fault, as_admin=as_admin)
 
 
 def draw_fault(rng):
-    writes = rng.random() < 0.5
-    number = rng.randint(1, 10) if writes else round(300 ** rng.uniform(0.2, 1))
+    writes = rng.random() < 0.25
+    number = rng.randint(1, 2) if writes else rng.randint(1, 70)
     return Fault(rng.choice(list(Strike)), number, writes, late=rng.random() < 0.5)
 
 
@@ -321,7 +321,7 @@ class Preview(Command):
             await terminal.type(f"preview set {STACK} --domain preview.test", as_admin=True)
         number, flaws = user.count(), user.project.select_flaws(self.flaw)
         version = Version(number, number, flaws)
-        terminal.write("branch.yaml", user.project.compose(version, user.names))
+        terminal.write("branch.yaml", replace(user.project, builds=False).compose(version, user.names))
         options = {"name": STACK, "mode": "compose", "file": "branch.yaml", "preview": "topic", "prune": True}
         line = f"deploy -f branch.yaml --preview topic --prune --timeout {TIMEOUT}"
         production = look(cluster)
@@ -404,8 +404,10 @@ class LoseHost(HostStep):
 
     async def run(self, user):
         host = user.cluster.hosts[self.host]
+        if host.powered and not user.cluster.may_lose(self.host):
+            return
         user.terminal.note(f"({self.host} {'loses' if host.powered else 'gets'} its power)")
-        host.power_off() if host.powered else host.mend()
+        user.cluster.cut_power(self.host) if host.powered else host.mend()
         user.rules.note_outage()
         await asyncio.sleep(30)
 

@@ -8,6 +8,7 @@ import os
 import shlex
 import subprocess
 import sys
+import time
 from dataclasses import dataclass
 from types import SimpleNamespace
 
@@ -22,15 +23,20 @@ from rich.console import Console
 from swarm_agent import audit
 from swarm_cli import main
 from swarm_client.api import client
+from swarm_client.api.errors import ClientError
+from swarm_client.deploy.image import build_limit
+from swarm_client.deploy.state import name_repository
+from swarm_client.project.building import Building
 from swarm_client.resources import blobs
 from swarm_client.transport import manager
 from tests.sim.answer_check_world import now
 from tests.unit.collection.conftest import run_module
 
 from .blocking import run_blocking
-from .wire import KEY_SOCKET, SOCKET, Killed, Wire
+from .wire import KEY_SUFFIX, SOCKET, SOCKETS, Killed, Wire
 
 KILLED, INTERRUPTED = 137, 130
+BUILD_TIME = 3  # seconds
 _build_parser = functools.cache(main.parser)
 
 
@@ -43,6 +49,9 @@ class Result:
     text: str
     seconds: float
     struck: str
+    is_of_cluster: bool = False  # the client has not seen the result, so this is what the release says
+    is_cut_short: bool = False  # the client has ended while it followed its release
+    has_lost_host: bool = False
 
     @property
     def error(self):
@@ -75,11 +84,21 @@ def _refuse_program(command, **_options):
     raise FileNotFoundError(2, "No such file or directory", command[0])
 
 
-class _KeyTunnel:
-    path, is_lost = KEY_SOCKET, False
+class _Tunnel:
+    """An ssh login to ssh://USER@HOST.invalid. It ends with its host's power."""
 
-    def __init__(self, *_login):
-        self.open = lambda _seconds: contextlib.nullcontext(self)
+    def __init__(self, cluster, url, *_login):
+        user, _at, name = url.removeprefix("ssh://").removesuffix(".invalid").partition("@")
+        self._host, self.path = cluster.hosts[name], SOCKETS[name] + KEY_SUFFIX * (user == "swarm-access")
+
+    @property
+    def is_lost(self):
+        return not self._host.powered
+
+    def open(self, _seconds):
+        if self.is_lost:
+            raise ClientError("no route to host")
+        return contextlib.nullcontext(self)
 
 
 class Terminal:
@@ -87,7 +106,7 @@ class Terminal:
 
     def __init__(self, cluster, folder, threads, patch):
         self._folder, self._threads, self._wire = folder, threads, Wire(cluster)
-        self._has_key = cluster.project.key
+        self._cluster, self._has_key = cluster, cluster.project.key
         self.results: list[Result] = []
         patch.chdir(folder)
         for name in ("HOME", "DOCKER_CONFIG", "XDG_CONFIG_HOME"):
@@ -98,15 +117,29 @@ class Terminal:
         patch.setattr(subprocess, "run", _refuse_program)
         patch.setattr(client, "UnixConnection", self._wire.connect)
         patch.setattr(manager, "UnixConnection", self._wire.connect)
-        patch.setattr(manager, "KeyTunnel", _KeyTunnel)
+        for name in ("Tunnel", "KeyTunnel"):
+            patch.setattr(manager, name, functools.partial(_Tunnel, cluster))
+        patch.setattr(manager.Silence, "find_reason", lambda *_: "")  # it would open a TCP connection
         patch.setattr(audit, "peer_of", lambda _socket: "root")
         patch.setattr(main, "parser", _build_parser)
         patch.setattr(Console, "print_json", lambda _console, data: print(json.dumps(data)))  # colours are slow
+        patch.setattr(Building, "build_image", lambda *call: self._build_image(*call))
+        patch.setattr(Building, "_probe_early", lambda *_: None)
+        patch.setattr(build_limit, "_apply_limit", lambda *_: {"Problem": "simulated"})
         patch.setattr(blobs, "ROUNDS", 1)
         patch.setattr(SwarmModule, "log", lambda *_: None)
         patch.setattr(CheckedAction, "run", lambda *_: {})  # it checks how the options were typed in YAML
 
+    def _build_image(self, building, digest, _arguments):
+        manager = building._find_manager()
+        host = next(name for name, path in SOCKETS.items() if os.path.realpath(manager.socket) == path)
+        time.sleep(BUILD_TIME)
+        manager.client.get("/_ping")  # a build ends with its host
+        self._cluster.builder.build(self._cluster.hosts[host], f"{name_repository(building._desired.name)}:{digest}")
+        return ""
+
     def write(self, name, content):
+        (self._folder / name).parent.mkdir(exist_ok=True)
         (self._folder / name).write_text(content if isinstance(content, str) else json.dumps(content))
 
     def note(self, line, text=""):
@@ -115,7 +148,8 @@ class Terminal:
 
     async def type(self, line, fault=None, *, as_admin=False):
         """Run `swarm LINE`."""
-        host = "ssh://swarm-access@host1.invalid" if self._has_key and not as_admin else f"unix://{SOCKET}"
+        user = "swarm-access" if self._has_key and not as_admin else "root"
+        host = ",".join(f"ssh://{user}@{name}.invalid" for name in self._cluster.doors)
 
         def run(output):
             with contextlib.redirect_stdout(output), contextlib.redirect_stderr(output):
@@ -125,6 +159,10 @@ class Terminal:
 
     async def play(self, module, fault=None, **options):
         """Run one task of a playbook."""
+
+        options = (
+            {"socket": SOCKETS[self._wire.find_manager()], **options} if self._cluster.project.managers else options
+        )
 
         def run(output):
             try:
@@ -155,5 +193,14 @@ class Terminal:
             code = await run_blocking(run_process)
         finally:
             await self._threads.end()
-        self.results.append(Result(line, code, output.buffer.getvalue().decode(), now() - began, self._wire.struck))
+        self.results.append(
+            Result(
+                line,
+                code,
+                output.buffer.getvalue().decode(),
+                now() - began,
+                self._wire.struck,
+                has_lost_host=self._wire.has_cut_power,
+            )
+        )
         return self.results[-1]

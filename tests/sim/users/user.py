@@ -4,12 +4,13 @@ import asyncio
 import json
 
 from swarm_agent.manager.predicates import ACTIVE, update_state
+from swarm_agent.manager.releases import records
 from swarm_agent.model.objects import Service
 from swarm_agent.model.stack.releases import Release
 from swarm_agent.model.times import SECOND
 
 from .project import STACK, Flaw, Version
-from .rules import Act, ServiceRules, StackRules, list_advice, require
+from .rules import Act, ServiceRules, StackRules, judge_client, list_advice, require
 from .sight import NEIGHBOUR, Code, look
 
 SERVICE = "solo"  # of swarm_service; it belongs to no stack
@@ -49,6 +50,7 @@ class User:
         number, flaws = self.count(), self.project.select_flaws(flaw)
         self.version = Version(number, number if Flaw.DROP in flaws else self.version.schema, flaws)
         self.terminal.write("token", f"token {number}")
+        self.terminal.write("app/Dockerfile", f"FROM scratch\nLABEL version={self.version.image}\n")
         self.terminal.write("compose.yaml", self.project.compose(self.version, self.names))
 
     def list_wanted(self):
@@ -63,13 +65,19 @@ class User:
         """Await a command of the terminal, and check what holds for all. `may_wait`: its tasks may never run."""
         cluster = self.cluster
         before, failures = look(cluster, stack), len(cluster.site.failures)
+        earlier, started = {it.id for it in cluster.view.all(Release)}, len(cluster.programs.started)
         running = asyncio.ensure_future(command)
         await asyncio.wait([running], timeout=LONGEST_COMMAND)
         require(running.done(), 7, "a command does not end")
         await self.await_releases(stack)
+        if running.result().has_lost_host:
+            self.rules.note_outage()
         seconds = {visit.time // SECOND for visit in cluster.site.failures[failures:] if visit.path in before.pages}
-        act = Act(before, running.result(), look(cluster, stack), len(seconds))
-        self.advice = list_advice(act.result.error)
+        releases = [it for it in records.of_stack(cluster.view, stack) if it.id not in earlier]
+        result = judge_client(running.result(), releases[-1] if releases else None)
+        migrations = [it.version for it in cluster.programs.started[started:] if it.program == "migrate"]
+        act = Act(before, result, look(cluster, stack), len(seconds), migrations)
+        self.advice = list_advice(running.result().error)
         self.rules.judge_any(act, may_wait)
         if may_end_migration:
             await asyncio.sleep(3)

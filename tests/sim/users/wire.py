@@ -8,12 +8,15 @@ import os
 from dataclasses import dataclass
 
 from swarm_agent.raft.errors import LeadershipLost
+from swarm_client.transport.manager import SILENCE
 
 from .blocking import wait
 from .cluster import KEY, OWN_SOCKET
 
-KEY_SOCKET = "/simulated/key.sock"
+KEY_SUFFIX = ".key"  # after a manager's socket: that for access keys
 SOCKET = "/simulated/docker.sock"
+SOCKETS = {"host1": SOCKET, "host2": "/simulated/host2.sock", "host3": "/simulated/host3.sock"}
+REBOOT = 60  # seconds
 NEAR, FAR = 0.03, 0.25  # seconds for a request
 
 
@@ -21,6 +24,8 @@ class Strike(enum.StrEnum):
     KILL = "kill"  # the client dies, and cleans nothing up
     CTRL_C = "ctrl_c"
     ELECTION = "election"
+    KILL_BOTH = "kill_both"  # the client and the leader
+    POWER = "power"  # the client's manager reboots, if it is one of three; else the leader changes
     TIMEOUT = "timeout"
     NOT_FOUND = "not_found"
     ERROR = "error"  # status 500
@@ -52,20 +57,33 @@ class Wire:
 
     def begin_process(self, fault):
         self._fault, self._count, self._is_dead, self.struck = fault, 0, False, ""
+        self.has_cut_power = False
 
     def connect(self, path, timeout):
         """Stand in for `UnixConnection`."""
         if path == OWN_SOCKET:  # no fault of a client strikes the leader's requests
-            return Connection(Wire(self._cluster, delay=0), False, timeout)
-        return Connection(self, os.path.realpath(path) == KEY_SOCKET, timeout)
+            return Connection(Wire(self._cluster, delay=0), self._cluster.leader, False, timeout)
+        path = os.path.realpath(path)
+        host = next((name for name, it in SOCKETS.items() if path.startswith(it)), None)
+        return Connection(self, host, path.endswith(KEY_SUFFIX), timeout)
+
+    def find_manager(self):
+        """Return the first manager that has power. A playbook runs there."""
+        return next(name for name in self._cluster.doors if self._cluster.hosts[name].powered)
 
     def exchange(self, connection, method, target, data):
         """Return the status and the body of a request's answer."""
         if self._is_dead:
             raise Killed
-        fault = self._choose_fault(method, target)
+        if connection.host is None:  # the login has ended
+            raise FileNotFoundError(2, "No such file or directory")
+        if not self._cluster.hosts[connection.host].powered:
+            wait(asyncio.sleep(self._delay))
+            raise ConnectionResetError("no route to host")
+        is_pulse = connection.timeout == SILENCE
+        fault = None if is_pulse else self._choose_fault(method, target)
         if fault is None or fault.late:
-            answer = wait(asyncio.wait_for(self._send(connection.has_key, data), connection.timeout))
+            answer = wait(asyncio.wait_for(self._send(connection, data), connection.timeout))
         return answer if fault is None else self._strike(fault, connection)
 
     def _choose_fault(self, method, target):
@@ -81,7 +99,9 @@ class Wire:
 
     def _strike(self, fault, connection):
         match fault.strike:
-            case Strike.KILL:
+            case Strike.KILL | Strike.KILL_BOTH:
+                if fault.strike is Strike.KILL_BOTH:
+                    self._cluster.spawn(self._cluster.elect())
                 self._is_dead = True
                 raise Killed
             case Strike.CTRL_C:
@@ -89,19 +109,26 @@ class Wire:
             case Strike.TIMEOUT:
                 wait(asyncio.sleep(connection.timeout))
                 raise TimeoutError
-            case Strike.ELECTION:
+            case Strike.POWER if self._cluster.may_lose(connection.host):
+                self.has_cut_power = True
+                self._cluster.cut_power(connection.host)
+                asyncio.get_running_loop().call_later(REBOOT, self._cluster.hosts[connection.host].mend)
+                raise ConnectionResetError("no route to host")
+            case Strike.ELECTION | Strike.POWER:
                 self._cluster.spawn(self._cluster.elect())
                 return 500, json.dumps({"message": LeadershipLost.text}).encode()
             case Strike.NOT_FOUND:
                 return 404, b'{"message": "not found"}'
         return 500, b'{"message": "internal error"}'
 
-    async def _send(self, has_key, data):
+    async def _send(self, connection, data):
         await asyncio.sleep(self._delay)
         reader = asyncio.StreamReader()
-        reader.feed_data(f"{KEY}\n".encode() + data if has_key else data)
+        reader.feed_data(f"{KEY}\n".encode() + data if connection.has_key else data)
         writer = _Writer(reader)
-        await (self._cluster.key_door if has_key else self._cluster.door)._serve(reader, writer)
+        await (self._cluster.key_doors if connection.has_key else self._cluster.doors)[connection.host]._serve(
+            reader, writer
+        )
         head, _, body = writer.getvalue().partition(b"\r\n\r\n")
         return int(head[9:12]), _join_chunks(body) if b"chunked" in head else body
 
@@ -111,8 +138,8 @@ class Connection:
 
     sock = None  # so nobody reuses it
 
-    def __init__(self, wire, has_key, timeout):
-        self._wire, self.has_key, self.timeout = wire, has_key, timeout
+    def __init__(self, wire, host, has_key, timeout):
+        self._wire, self.host, self.has_key, self.timeout = wire, host, has_key, timeout
 
     def connect(self):
         pass

@@ -119,7 +119,8 @@ def abort(tx: Tx, release: Release, cause: str, result: ReleaseResult = ReleaseR
     is_untouched = all(it.mark is Mark.WAITING for it in tx.find(ReleaseStep, release_id=release.id))
     if entry.id and entry.result is DeploymentResult.RUNNING:
         is_whole = is_untouched and history.was_whole(tx, entry)
-        history.finish(tx, entry.id, Ending(whole=is_whole, reason=to_one_line(cause, LONGEST_REASON)))
+        ended = DeploymentResult.FAILED if is_untouched else DeploymentResult.INTERRUPTED
+        history.finish(tx, entry.id, Ending(result=ended, whole=is_whole, reason=to_one_line(cause, LONGEST_REASON)))
     end(tx, replace(release, result=result, cause=cause, is_undone=is_untouched))
 
 

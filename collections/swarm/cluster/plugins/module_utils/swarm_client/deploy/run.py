@@ -28,7 +28,7 @@ from .phases.confirming import confirm_release, list_routed_services
 from .phases.planning import MovingRelease, Release, plan_release
 from .phases.releasing import digest_deployment, explain_failure, report_kills, submit_release
 from .previews import PreviewSteps
-from .rollout.following import REMOVE, Order, plan_again_if_overtaken
+from .rollout.following import REMOVE, Order, ReleaseDropped, plan_again_if_overtaken
 
 Result = TypeVar("Result")
 
@@ -67,14 +67,17 @@ def _release_stack(deployment: Deployment, build: Build) -> None:
             lock, digest = ends.enter_context(held), ""
             release = ends.enter_context(prepare().hand_over(deployment, lock))
         deployment.outcome.warnings += deployment.consent.warn_of_unused()
-        submit_release(deployment, release, digest)
+        try:
+            submit_release(deployment, release, digest)
+        except ReleaseDropped:  # its images may have been lost with a host
+            deployment.images.forget_all()
+            raise
 
 
 def _repeat_after_failover(deployment: Deployment, step: Callable[[], Result]) -> Result:
     """Run a step that changes no service, until one manager has seen all of it. A lost one takes its images along."""
     client = deployment.client
     while True:
-        deployment.images.forget_all()
         failovers = client.count_failovers()
         try:
             result = step()
@@ -83,6 +86,7 @@ def _repeat_after_failover(deployment: Deployment, step: Callable[[], Result]) -
         except ClientError:
             if client.count_failovers() == failovers:
                 raise
+        deployment.images.forget_all()
         # Until the leader knows which hosts are up, the tasks and images of a lost host count.
         poll_until(lambda: list_nodes(client), lambda nodes: not any(map(_is_in_doubt, nodes)), PATIENCE, 0.5)
 

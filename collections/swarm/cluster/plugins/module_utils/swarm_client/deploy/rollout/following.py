@@ -41,6 +41,10 @@ class ReleaseFailed(ClientError):
     """The cluster has ended the release without success."""
 
 
+class ReleaseDropped(ClientError):
+    """The cluster has given the release up before its first change."""
+
+
 @dataclass(frozen=True)
 class Order:
     """A checked plan, with the state that it assumes. Without an `entry`, the history does not record it.
@@ -128,7 +132,7 @@ class Follower:
         """Display a release until it has its result. Raises ReleaseFailed, without the `confidential` values."""
         release = self.await_result(release, changes)
         if release["Result"] == releases.DROPPED:
-            raise ClientError(release["Cause"], kind=Kind.STALE_PLAN)
+            raise ReleaseDropped(release["Cause"], kind=Kind.STALE_PLAN)
         if release["Result"] == releases.FAILED:
             raise ReleaseFailed("\n".join(describe_failure(release, confidential)))
         return release

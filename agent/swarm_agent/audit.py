@@ -22,8 +22,9 @@ READING = frozenset(("GET", "HEAD", "OPTIONS"))
 _NOBODY = 2**32 - 1  # the kernel's value for "did not log in"
 
 
-class _Named(msgspec.Struct, rename={"name": "Name"}):
+class _Named(msgspec.Struct, rename="pascal"):
     name: str = ""
+    stack: str = ""  # of a release
 
 
 def record(method: str, path: str, by: str, *, status: int = 0, body: bytes = b"", via: str = "", to: str = "") -> None:
@@ -45,7 +46,8 @@ def record_refusal(method: str, path: str, by: str, status: int) -> None:
 def _name_in(body: bytes) -> str:
     """The `Name` field of a request body, or ""."""
     try:
-        return msgspec.json.decode(body, type=_Named).name[:255] if body else ""
+        named = msgspec.json.decode(body, type=_Named) if body else _Named()
+        return (named.name or named.stack)[:255]
     except msgspec.MsgspecError:
         return ""
 

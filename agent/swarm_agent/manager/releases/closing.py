@@ -53,7 +53,7 @@ def _finish(tx: Tx, release: Release, ending: Ending, seconds: float) -> None:
     """Record the result. `seconds`: for how long the release is watched afterwards."""
     baseline = records.read_entry(tx, release).baseline
     if release.entry_id:
-        history.finish(tx, release.entry_id, ending)
+        history.finish(tx, release.entry_id, replace(ending, undone=release.is_undone))
     has_failed = ending.result is DeploymentResult.FAILED
     release = replace(release, result=ReleaseResult.FAILED if has_failed else ReleaseResult.SUCCEEDED)
     if seconds:

@@ -120,7 +120,8 @@ def abort(tx: Tx, release: Release, cause: str, result: ReleaseResult = ReleaseR
     if entry.id and entry.result is DeploymentResult.RUNNING:
         is_whole = is_untouched and history.was_whole(tx, entry)
         ended = DeploymentResult.FAILED if is_untouched else DeploymentResult.INTERRUPTED
-        history.finish(tx, entry.id, Ending(result=ended, whole=is_whole, reason=to_one_line(cause, LONGEST_REASON)))
+        ending = Ending(result=ended, whole=is_whole, undone=is_untouched, reason=to_one_line(cause, LONGEST_REASON))
+        history.finish(tx, entry.id, ending)
     end(tx, replace(release, result=result, cause=cause, is_undone=is_untouched))
 
 

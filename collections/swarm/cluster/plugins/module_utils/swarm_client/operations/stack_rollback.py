@@ -70,6 +70,7 @@ from ..resources.routes import HOST_LABEL
 from ..resources.service import Services, stays_on_registry
 from ..resources.stack_variables import list_variables, read_variables
 from ..rules.findings import Consent, Finding
+from ..rules.remedies import Action
 from . import returning_data
 
 
@@ -164,7 +165,7 @@ class StackRollback:
         plan = self._plan = self._outcome.plan = self._plan_services(self._state)
         review_rollback(plan, read_variables(client, self._stack))
         for name, line in zip(self.staying, describe_staying(self.staying), strict=True):
-            plan.warn(NOT_APPLIED, name, f"{line}. `swarm rollback {entry.number}` returns it too.")
+            plan.warn(NOT_APPLIED, name, f"{line}. {Action.ROLL_BACK_TO(str(entry.number))} returns it too.")
         if options.with_data:
             self._plan_data(plan)
         else:

@@ -19,6 +19,7 @@ from ...resources import history, releases
 from ...resources.origins import identify_user
 from ...resources.service import Services
 from ...rules import levels
+from ...rules.remedies import Action
 from ...rules.words import format_stamp
 from ..changes import Change, Plan
 from ..checks.variables import mask_log_line
@@ -98,7 +99,7 @@ class Follower:
             self.show_wait(text)
             while releases.is_open(other):
                 if time.monotonic() > deadline:
-                    remedy = f"`swarm cancel -p {self.stack}` takes that release back"
+                    remedy = f"{Action.CANCEL_RELEASE(self.stack)} takes that release back"
                     raise ClientError(f"{text}, and has not finished; nothing was changed", remedy=remedy)
                 other = releases.await_news(self.client, other)
         return None

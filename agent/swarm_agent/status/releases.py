@@ -1,4 +1,4 @@
-"""The problems of releases: one that has stayed half deployed, has left a job behind, or fails after its watch."""
+"""The problems of releases: one that has stayed half deployed, has left a job behind, or fails after its success."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from swarm_agent.model.service.depends_on import STACK
 from swarm_agent.model.service.extensions import follows_compose
 from swarm_agent.model.specs import ServiceSpec, TaskSpec
 from swarm_agent.model.stack.deployments import Aftermath, Deployment, DeploymentResult
-from swarm_agent.model.stack.releases import Release
+from swarm_agent.model.stack.releases import Release, ReleaseResult
 from swarm_agent.model.times import SECOND, parse_rfc3339
 from swarm_agent.store.view import Reader
 from swarm_client.rules.job_labels import describe_left_job
@@ -25,15 +25,21 @@ from .schema import DeploymentRow, Problem, ServiceRow
 SUSPECT_PERIOD = 24 * 3600 * SECOND
 """How long a deployment is the likely cause when tasks fail."""
 
+WATCH_KIND = "watch"
+"""The kind of a problem that the watch of a release has found."""
+
 
 def is_releasing(view: Reader, stack: str) -> bool:
     return bool(view.find(Release, open=stack))
 
 
 def find_problems(view: Reader, newest: Iterable[DeploymentRow], now: int) -> Iterator[Problem]:
-    """Yield a problem for each Compose project that a failed or interrupted deployment has not left as it was."""
-    for row in (it for it in newest if it.result not in history.RESTORABLE or ONLY in it.commit):
-        if is_releasing(view, row.stack):
+    """Yield a problem for each Compose project that a failed or interrupted deployment has not left as it was,
+    and for each finding of a watch."""
+    for row in (it for it in newest if not is_releasing(view, it.stack)):
+        if text := _describe_watch(view, row, now):
+            yield Problem(kind=WATCH_KIND, id=row.id, name=f"stack {row.stack}", text=text, reason=row.reason)
+        if row.result in history.RESTORABLE and ONLY not in row.commit:
             continue
         found = _describe_failures(view, history.list_releases(view, row.stack))
         if found and history.services_of(view, row.stack):
@@ -41,6 +47,18 @@ def find_problems(view: Reader, newest: Iterable[DeploymentRow], now: int) -> It
             yield Problem(
                 kind="cluster", id=f"release-{row.stack}", name=name, text=f"{name} {found[0]}", reason=found[1]
             )
+
+
+def _describe_watch(view: Reader, row: DeploymentRow, now: int) -> str:
+    """Say what the watch of a stack's last deployment has found; "" for nothing. Its command had ended with success."""
+    subject = f"deployment {row.number} of stack {row.stack}"
+    if row.result == DeploymentResult.SUCCEEDED:
+        is_recent = row.reason and now - parse_rfc3339(row.time) < SUSPECT_PERIOD
+        return f"{subject} has failed in its watch, and still runs" if is_recent else ""
+    for release in view.find(Release, stack=row.stack):  # its report stays for an hour
+        if release.number == row.number and release.watch_seconds and release.result is ReleaseResult.FAILED:
+            return f"{subject} has failed in its watch, and was {'' if release.is_undone else 'not wholly '}rolled back"
+    return ""
 
 
 def _describe_failures(view: Reader, entries: list[Deployment]) -> tuple[str, str] | None:

@@ -152,7 +152,7 @@ class Versions:
         command = [] if is_migrating else advise_rollback_with_data(state, number)
         if (reasons or leftovers) and not is_harmful:
             without = ", on their present data" if command else ""
-            words = " ".join([str(number), *self._list_consents()])
+            words = " ".join([str(number), *self.list_consents()])
             report.append(f"`swarm rollback {words}` returns these services too{without}.")
         report += command if reasons or leftovers else []
         migrations = [it for it in find_newer_jobs(former, state) if it not in self._list_smoke_tests()]
@@ -224,7 +224,7 @@ class Versions:
         """Return the services that would get an older image on data that a newer one may have converted."""
         return sorted({it.name for it in list_downgrades(self.state, specs, self.look.entry.base_images)})
 
-    def _list_consents(self) -> list[str]:
+    def list_consents(self) -> list[str]:
         """Return the options that a rollback to the last good deployment needs for its old images."""
         names = self.list_downgraded(it["Spec"] for it in self._kept.values())
         return [f"--allow {DATABASE.name}:{self.state.to_short_name(name)}" for name in names]

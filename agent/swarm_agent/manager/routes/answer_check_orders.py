@@ -1,4 +1,4 @@
-"""Computes the routers' orders for the answer checks of services and of sites, from the store alone."""
+"""Computes the routers' orders for the answer checks of services and sites, and for watches, from the store alone."""
 
 from __future__ import annotations
 
@@ -32,6 +32,7 @@ from swarm_agent.model.routing.answer_checks import (
 from swarm_agent.model.routing.routes import HOST, is_router
 from swarm_agent.model.service.depends_on import STACK
 from swarm_agent.model.stack.deployments import Deployment
+from swarm_agent.model.stack.releases import Release
 from swarm_agent.model.stack.site_checks import Baseline
 from swarm_agent.store.view import Change, Reader
 
@@ -55,7 +56,23 @@ def compute_orders(view: Reader, node: Node) -> AnswerCheckOrders | None:
             answer_checks.append(_describe_check(view, service, tasks))
     for entry in sorted(view.find(Deployment, probed="yes"), key=lambda entry: entry.id):
         answer_checks += list_site_orders(view, entry)
+    for release in sorted(view.find(Release, active="yes"), key=lambda release: release.id):
+        for service_id in _list_watched(release):
+            id_, live = name_watch_order(release, service_id), _list_live_tasks(view, service_id)
+            answer_checks.append(AnswerCheckOrder(id_, service_id, new=live, counts=True, of_site=True))
     return AnswerCheckOrders(tuple(answer_checks), tuple(sorted(standby)), disturbed, tuple(unfinished))
+
+
+def name_watch_order(release: Release, service_id: str) -> str:
+    """Return the id of the order to count a service's requests during a release's watch. It has no probes."""
+    return f"{service_id}@{release.id}"
+
+
+def _list_watched(release: Release | None) -> list[str]:
+    """Return the ids of the services whose requests a watch needs."""
+    if release is None or release.watch is None or release.is_open:
+        return []
+    return [suspect.service_id for suspect in release.watch.suspects if suspect.usual is not None]
 
 
 def _is_disturbed(view: Reader, stack: str) -> bool:
@@ -116,7 +133,7 @@ def list_site_orders(view: Reader, entry: Deployment) -> list[AnswerCheckOrder]:
     services.sort(key=lambda service: service.spec.name)
     routes, question, orders = _list_routes(view, services), entry.site.question, []
     for service in services:
-        probes, tasks = list_probes(service), _list_live_tasks(view, service)
+        probes, tasks = list_probes(service), _list_live_tasks(view, service.id)
         # Replies name their probe by its index, so other probes need another id.
         id_ = f"{service.id}@{entry.id}/{question.phase}/{question.round}/{zlib.crc32(encode(probes))}"
         order = AnswerCheckOrder(id_, service.id, probes, counts=True, of_site=True)
@@ -129,14 +146,14 @@ def list_site_orders(view: Reader, entry: Deployment) -> list[AnswerCheckOrder]:
 
 def _is_part_of_site(view: Reader, service: Service) -> bool:
     """Return whether a service asks for checks, is meant to run, and gets the requests of some route."""
-    if not checks_answers(service.spec.labels) or not _list_live_tasks(view, service):
+    if not checks_answers(service.spec.labels) or not _list_live_tasks(view, service.id):
         return False
     owners = (route_owner(view, host, route.path) for route in list_probe_routes(service) for host in route.hosts)
     return any(owner is not None and owner.id == service.id for owner in owners)
 
 
-def _list_live_tasks(view: Reader, service: Service) -> tuple[str, ...]:
-    return tuple(sorted(task.id for task in view.find(Task, service_id=service.id) if is_live(task)))
+def _list_live_tasks(view: Reader, service_id: str) -> tuple[str, ...]:
+    return tuple(sorted(task.id for task in view.find(Task, service_id=service_id) if is_live(task)))
 
 
 def _add_baseline(order: AnswerCheckOrder, baseline: Baseline) -> AnswerCheckOrder:
@@ -148,11 +165,16 @@ def _add_baseline(order: AnswerCheckOrder, baseline: Baseline) -> AnswerCheckOrd
 
 def _matters(view: Reader, change: Change) -> bool:
     versions = [one for one in (change.old, change.new) if one is not None]
+    if change.kind is Release:
+        return _list_watched(change.old) != _list_watched(change.new)
     if change.kind is Deployment:
         return any(entry.site is not None or entry.result in history.UNFINISHED for entry in versions)
     sites = {entry.stack for entry in view.find(Deployment, probed="yes")}
     labels = versions[0].spec.labels if change.kind is Service else versions[0].service_labels
     if labels.get(STACK) in sites:
+        return True
+    watched = (id_ for release in view.find(Release, active="yes") for id_ in _list_watched(release))
+    if change.kind is Task and versions[0].service_id in watched:
         return True
     is_job = change.kind is Task and versions[0].job_iteration is not None
     if (HOST in labels or is_job) and _is_unfinished(view, labels.get(STACK, "")):
@@ -163,4 +185,4 @@ def _matters(view: Reader, change: Change) -> bool:
     return any(task.standby for task in versions) or (service is not None and is_being_checked(service))
 
 
-FEED = Feed(kinds=(Service, Task, Deployment), compute=compute_orders, matters=_matters)
+FEED = Feed(kinds=(Service, Task, Deployment, Release), compute=compute_orders, matters=_matters)

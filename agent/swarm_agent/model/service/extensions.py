@@ -3,7 +3,7 @@
     swarm.task.*    how its containers are created (devices, privileged, pid, ipc, shm_size, runtime, gpus, socket) and
                     when they start (depends_on, start_within), and which names they see (compose, links)
     swarm.job.*     when a job runs (cron, missed, overlap)
-    swarm.update.*  how it is updated (place_within, max_down, check)
+    swarm.update.*  how it is updated (place_within, max_down, check, watch)
     swarm.publish.* where its published ports are open (addresses, ports, nodes, ipv6)
     swarm.rebalance whether it may be moved for balance ("off")
 
@@ -50,6 +50,7 @@ OVERLAP = job_labels.OVERLAP
 PLACE_WITHIN = "swarm.update.place_within"
 MAX_DOWN = "swarm.update.max_down"
 ANSWER_CHECK = "swarm.update.check"
+WATCH = "swarm.update.watch"
 PUBLISH_ADDRESSES = "swarm.publish.addresses"
 EVERY_ADDRESS = "0.0.0.0/0"
 PUBLISH_PORTS = "swarm.publish.ports"
@@ -62,6 +63,9 @@ PLACE_WITHIN_DEFAULT = 15 * 60 * SECOND
 
 START_WITHIN_COMPOSE = 3 * 60 * SECOND
 """Long enough for a database's first start, and short enough for a rollback within a deployment's five minutes."""
+
+WATCH_DEFAULT, LONGEST_WATCH = 5 * 60 * SECOND, 3600 * SECOND
+"""How long a deployment may still go back after its success. Later, the release is no longer the likely cause."""
 
 BoundPort = tuple[int, int, str]
 """The published port as declared (0: the cluster chooses), the target port and the protocol."""
@@ -261,6 +265,13 @@ def read_answer_check(text: str) -> str:
     return word
 
 
+def read_watch(text: str) -> int:
+    """Parse a duration or "off", which YAML may have turned into "false"."""
+    if (period := 0 if text == "false" else read_duration(text)) > LONGEST_WATCH:
+        raise ValueError(f"{text!r} is longer than 1h")
+    return period
+
+
 def _one_of(*words: str) -> Callable[[str], str]:
     def read(text: str) -> str:
         if text not in words:
@@ -293,6 +304,7 @@ READERS: dict[str, Callable[[str], Any]] = {
     PLACE_WITHIN: read_duration,
     MAX_DOWN: read_count,
     ANSWER_CHECK: read_answer_check,
+    WATCH: read_watch,
     PUBLISH_ADDRESSES: read_addresses,
     PUBLISH_PORTS: read_bound_ports,
     PUBLISH_NODES: read_nodes,
@@ -391,6 +403,11 @@ def max_down(labels: Mapping[str, str]) -> int:
 def answer_check(labels: Mapping[str, str]) -> str:
     """Whether routers check the answers of a new version: "off", "on", or the path to request."""
     return _read(labels, ANSWER_CHECK, "on" if follows_compose(labels) else "off")
+
+
+def watch_period(labels: Mapping[str, str]) -> int:
+    """Nanoseconds for which a new version is watched after its deployment has succeeded."""
+    return _read(labels, WATCH, WATCH_DEFAULT)
 
 
 def publish_addresses(labels: Mapping[str, str]) -> tuple[str, ...]:

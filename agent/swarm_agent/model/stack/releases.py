@@ -24,6 +24,7 @@ from swarm_agent.model.specs import ConfigSpec, SecretSpec, ServiceSpec
 from .access import Grant
 from .deployments import Beginning, Ending
 from .site_checks import Baseline, SiteResult
+from .watches import Watch
 
 SITE = "(site)"  # stands for the site check in the place of a service's name
 
@@ -247,6 +248,7 @@ class Release(ReleaseReport, frozen=True):
     ending: Ending | None = None  # for the history, from the phase "closing" on
     removes: bool = False  # that phase removes the objects that only the other version has used
     baseline: Baseline | None = None  # of the site, for a return during the watch
+    watch: Watch | None = None
 
     @property
     def is_open(self) -> bool:

@@ -1,16 +1,20 @@
 """Decides when a problem becomes an alert, and when an alert has ended. Pure; `now` is monotonic seconds.
 
+The finding of a release's watch is a fact that no wait takes back. So it is sent at once, and has no end to report.
+
 The times are only in memory. A new leader starts them again, which delays a message but never repeats one.
 """
 
 from __future__ import annotations
 
+import math
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from msgspec.structs import replace
 
 from swarm_agent.model.notification.notifications import Alert
+from swarm_agent.status.releases import WATCH_KIND
 from swarm_agent.status.schema import Problem
 
 GATHER = 180.0
@@ -52,6 +56,7 @@ class AlertWatch:
     def advance(self, alerts: Alerts, stamp: str, safe: Callable[[str], str], ignored: str = "") -> Alerts:
         """A receiver's alerts with those that are due and those that have ended. `safe` cleans a reason."""
         result = {key: replace(one, ended=self._end(key, alerts, stamp)) for key, one in alerts.items()}
+        result = {key: one for key, one in result.items() if not (one.kind == WATCH_KIND and one.sent and one.ended)}
         ages = self._news(alerts, ignored)
         if ages and max(ages.values()) >= self._after:
             # The effects of a fault begin a little after it, and belong in its message.
@@ -68,7 +73,7 @@ class AlertWatch:
                 continue
             if key not in alerts and counts[problem.kind] < MAX_OF_A_KIND:
                 counts[problem.kind] += 1
-                ages[key] = self._now - self._any.began[key]
+                ages[key] = math.inf if problem.kind == WATCH_KIND else self._now - self._any.began[key]
             elif key in alerts and problem.severity == "bad" != alerts[key].severity:
                 ages[key] = self._now - self._bad.began[key]
         return ages

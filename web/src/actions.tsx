@@ -1,11 +1,11 @@
 // What one can do, each with the command that does the same. One dialog asks before all of them.
 
 import { useEffect, useRef, useState } from "preact/hooks";
-import { changeNode, changeService, get, pinned, post } from "./api";
+import { type Session, changeNode, changeService, get, pinned, post } from "./api";
 import { Button, SubmitButton } from "./button";
 import { quote, shortImage } from "./format";
-import type { Host, Service } from "./model";
-import { type Action, CopyButton, Remark } from "./parts";
+import type { Host, Release, Service } from "./model";
+import { type Action, Advice, CopyButton, Remark } from "./parts";
 import { Text } from "./text";
 
 export const scale = (service: Service): Action => ({
@@ -74,9 +74,47 @@ export const deployment = (service: Service, word: "pause" | "continue"): Action
   run: () => post(`/api/swarm-agent/v1/services/${service.id}/${word}`),
 });
 
-async function predictDrain(host: Host): Promise<string[]> {
+interface RollbackPlan {
+  number: number;
+  about: string;
+  plan: string[];
+  warnings: string[];
+  refusal: string;
+  digest: string;
+}
+
+/** Without a number, the gateway chooses the deployment as `swarm rollback` does. */
+export function rollBackStack(stack: string, wanted?: number): Action {
+  const path = `/rollbacks/${encodeURIComponent(stack)}?${wanted ? `number=${wanted}` : ""}`;
+  return {
+    title: `Roll ${stack} back`,
+    text: "Planning …",
+    button: "Roll back",
+    command: () => `swarm rollback -p ${quote(stack)}${wanted ? ` ${wanted}` : ""}`,
+    run: () => Promise.reject(new Error("There is no plan.")),
+    predict: async () => {
+      const { number, about, digest, ...told } = await get<RollbackPlan>(path);
+      return {
+        ...told,
+        title: `Roll ${stack} back to deployment ${number}`,
+        text: `The whole stack goes back to deployment ${number} (${about}).`,
+        run: () => post(`${path}&digest=${digest}`),
+      };
+    },
+  };
+}
+
+export const cancelRelease = ({ id, release }: Release): Action => ({
+  title: `Cancel the release of ${id}`,
+  text: "The cluster treats the release as failed, and takes back what it has changed. It does not undo a migration.",
+  button: "Cancel release",
+  command: () => `swarm cancel -p ${quote(id)}`,
+  run: async () => post(`/api/swarm-agent/v1/releases/${release}/cancel`, { User: (await get<Session>("/session")).name }),
+});
+
+async function predictDrain(host: Host, warnings: string[] = []): Promise<Partial<Action>> {
   const found = await get<{ Findings?: { Text: string }[] }>(`/api/swarm-agent/v1/absences/${host.id}?drain=1`);
-  return (found.Findings ?? []).map((finding) => finding.Text);
+  return { warnings: [...(found.Findings ?? []).map((finding) => finding.Text), ...warnings] };
 }
 
 /** `warnings`: about the data that a drain would leave behind. */
@@ -87,21 +125,22 @@ export const availability = (host: Host, value: "active" | "drain", warnings?: s
       ? "Its tasks end. A task starts again if another host can run it, and its managed volumes move with it. Other data stays behind."
       : "It takes new tasks again. Running tasks stay where they are.",
   warnings,
-  predict: value === "drain" ? () => predictDrain(host) : undefined,
+  predict: value === "drain" ? () => predictDrain(host, warnings) : undefined,
   button: value === "drain" ? "Drain" : "Activate",
   command: () => `swarm host ${value === "drain" ? "drain" : "activate"} ${quote(host.name)}`,
   run: () => changeNode(host.id, (spec) => void (spec.Availability = value)),
 });
 
-export function ActionDialog({ action, close }: { action: Action; close: () => void }) {
+export function ActionDialog({ asked, close }: { asked: Action; close: () => void }) {
+  const [answer, setAnswer] = useState(asked.predict ? undefined : {});
+  const action: Action = { ...asked, ...answer };
   const dialog = useRef<HTMLDialogElement>(null);
   const [value, setValue] = useState(action.field?.value ?? "");
   const [error, setError] = useState("");
   const [busy, setBusy] = useState(false);
-  const [harms, setHarms] = useState<string[] | undefined>(action.predict ? undefined : []);
   useEffect(() => {
-    action.predict?.().then(setHarms, (failure: Error) => setError(failure.message));
-  }, [action]);
+    asked.predict?.().then(setAnswer, (failure: Error) => setAnswer({ text: "", refusal: failure.message }));
+  }, [asked]);
   useEffect(() => {
     dialog.current!.showModal();
     dialog.current!.querySelector("input")?.select();
@@ -124,7 +163,8 @@ export function ActionDialog({ action, close }: { action: Action; close: () => v
       <form onSubmit={(event) => void submit(event)}>
         <h2 id="action"><Text of={action.title} /></h2>
         <p>{action.text}</p>
-        {[...(harms ?? []), ...(action.warnings ?? [])].map((text) => <Remark key={text}>{text}</Remark>)}
+        {!!action.plan?.length && <pre tabIndex={0}><Text of={action.plan.join("\n")} verbatim /></pre>}
+        {action.warnings?.map((text) => <Remark key={text}><Advice text={text} /></Remark>)}
         {action.field && (
           <label>
             {action.field.label}
@@ -144,13 +184,13 @@ export function ActionDialog({ action, close }: { action: Action; close: () => v
           <CopyButton text={command} />
         </div>
         <p class="error" role="alert">
-          {error}
+          <Advice text={error || (action.refusal ?? "")} />
         </p>
         <footer>
           <Button onClick={() => dialog.current?.close()}>
-            Cancel
+            {action.button.startsWith("Cancel") ? "Close" : "Cancel"}
           </Button>
-          <SubmitButton disabled={busy || !harms}>
+          <SubmitButton disabled={busy || !answer || !!action.refusal}>
             {action.button}
           </SubmitButton>
         </footer>

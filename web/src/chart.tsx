@@ -12,6 +12,8 @@ export interface Mark {
   Text: string;
 }
 
+export const levelOfMark = (mark: Mark): string => (mark.Kind === "deployment" ? "ok" : "bad");
+
 interface ChartProps {
   title: string;
   lines: { name: string; values: Samples }[];
@@ -76,7 +78,7 @@ function draw(box: HTMLElement, { lines, format, top, start, step, marks }: Char
   const drawMarks = (plot: Plot) => {
     const { ctx, bbox } = plot;
     for (const mark of marks) {
-      ctx.fillStyle = colour(mark.Kind === "kill" ? "--bad" : "--ok");
+      ctx.fillStyle = colour(`--${levelOfMark(mark)}`);
       ctx.fillRect(Math.round(plot.valToPos(secondsOf(mark), "x", true)), bbox.top, Math.ceil(devicePixelRatio), bbox.height);
     }
   };

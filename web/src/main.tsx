@@ -208,7 +208,7 @@ function App() {
       <main id="main" ref={main} tabIndex={-1} class={trouble ? "old" : ""}>
         {props ? <Page {...props} at={at} /> : <h1 class="state connecting">{trouble || "Connecting …"}</h1>}
       </main>
-      {action && <ActionDialog action={action} close={() => setAction(undefined)} />}
+      {action && <ActionDialog asked={action} close={() => setAction(undefined)} />}
     </>
   );
 

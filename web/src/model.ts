@@ -110,6 +110,19 @@ export interface Deployment {
   commit: string;
   result: "running" | "succeeded" | "failed" | "interrupted" | "submitted" | "found" | "removed";
   restores: number;
+  reason: string;
+  /** Whether a rollback can restore it. */
+  kept: boolean;
+}
+
+/** A stack's release that runs or has failed. `id` is the stack. */
+export interface Release {
+  id: string;
+  state: Level;
+  text: string;
+  /** Its id, while it can be cancelled. */
+  release: string;
+  progress: { name: string; state: string; text: string }[];
 }
 
 export interface Happening {
@@ -143,6 +156,7 @@ export interface Overview {
   routes: Table<Route>;
   events: Happening[];
   deployments: Table<Deployment>;
+  releases: Table<Release>;
   previews: Preview[];
 }
 
@@ -157,6 +171,7 @@ export interface Change {
   routes?: Table<Route | null>;
   events?: Happening[];
   deployments?: Table<Deployment | null>;
+  releases?: Table<Release | null>;
   previews?: Preview[];
 }
 
@@ -183,8 +198,8 @@ export function begin(overview: Overview, clock: number, old?: Cluster): Cluster
   };
 }
 
-const content = ({ host, summary, nodes, services, tasks, volumes, routes, events, deployments, previews }: Overview): string =>
-  JSON.stringify([host, summary, nodes, services, tasks, volumes, routes, events, deployments, previews]);
+const content = ({ host, summary, nodes, services, tasks, volumes, routes, events, deployments, releases, previews }: Overview): string =>
+  JSON.stringify([host, summary, nodes, services, tasks, volumes, routes, events, deployments, releases, previews]);
 
 export function apply(cluster: Cluster, change: Change, clock: number): Cluster {
   const next = { ...cluster, now: change.now, skew: clock - Date.parse(change.now) };
@@ -194,6 +209,7 @@ export function apply(cluster: Cluster, change: Change, clock: number): Cluster 
   if (change.volumes) next.volumes = merge(cluster.volumes, change.volumes);
   if (change.routes) next.routes = merge(cluster.routes, change.routes);
   if (change.deployments) next.deployments = merge(cluster.deployments, change.deployments);
+  if (change.releases) next.releases = merge(cluster.releases, change.releases);
   if (change.previews) next.previews = change.previews;
   if (change.events?.length) next.events = [...change.events, ...cluster.events].slice(0, EVENTS);
   if (change.tasks) {
@@ -269,6 +285,8 @@ export function stackNames({ services, deployments }: Overview): string[] {
   const names = [services, deployments].flatMap((table: Table<{ stack: string }>) => Object.values(table).map((one) => one.stack).sort(compare));
   return [...new Set(names)].filter(Boolean);
 }
+
+export const releaseOf = ({ releases }: Overview, stack: string): Release | undefined => (Object.hasOwn(releases, stack) ? releases[stack] : undefined);
 
 /** The id of a host's problem has the ids of all hosts that it concerns. */
 export const concerns = (problem: Problem, host: Host): boolean => problem.id.split("/").includes(host.id);

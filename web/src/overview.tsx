@@ -17,7 +17,7 @@ import { AdviceList, type UsageRow, byRowName, usePresent } from "./usage";
 
 const FIRST_PROBLEMS = 5;
 
-export function Overview({ cluster, now, query }: PageProps & { query: string }) {
+export function Overview({ cluster, now, act, query }: PageProps & { query: string }) {
   const fits = fitting(query);
   const present = usePresent(cluster);
   const routes = useMemo(() => byService(Object.values(cluster.routes)), [cluster.routes]);
@@ -44,7 +44,7 @@ export function Overview({ cluster, now, query }: PageProps & { query: string })
     <div class="overview">
       <Summary cluster={cluster} />
       <HostMap cluster={cluster} hosts={hosts} now={now} found={found} use={byRowName(present?.Hosts)} />
-      <ServiceList cluster={cluster} services={services} routes={routes} now={now} query={query} use={byRowName(present?.Services)} />
+      <ServiceList cluster={cluster} services={services} routes={routes} now={now} act={act} query={query} use={byRowName(present?.Services)} />
       <Outdated cluster={cluster} now={now} />
       <Section class="latest" title="Latest events" note={<a href="#/events">All events</a>}>
         <Story events={cluster.events.slice(0, 12)} cluster={cluster} now={now} />
@@ -138,16 +138,14 @@ function ProblemText({ problem, hosts }: { problem: Problem; hosts: Host[] }) {
   );
 }
 
-interface ListProps {
-  cluster: Cluster;
+interface ListProps extends PageProps {
   services: Service[];
   routes: Map<string, Route[]>;
-  now: number;
   query: string;
   use: Map<string, UsageRow>;
 }
 
-function ServiceList({ cluster, services, routes, now, query, use }: ListProps) {
+function ServiceList({ cluster, services, routes, now, act, query, use }: ListProps) {
   const [byMemory, setByMemory] = useKept("sort", false);
   const memory = (service: Service) => use.get(service.name)?.Used ?? -1;
   const stacks = byStack(services, Object.values(cluster.deployments), cluster.previews, fitting(query));
@@ -176,7 +174,7 @@ function ServiceList({ cluster, services, routes, now, query, use }: ListProps) 
             "id" in row ? (
               <ServiceRow key={row.id} service={row} name={byMemory ? row.name : shortName(row)} use={use.get(row.name)} routes={routes.get(row.id)} deployed={ago(row.updated, now)} address={address} />
             ) : (
-              <StackRow key={`stack ${row.name}`} stack={row} now={now} />
+              <StackRow key={`stack ${row.name}`} stack={row} cluster={cluster} now={now} act={act} />
             ),
           )}
           <div ref={end} />

@@ -12,8 +12,12 @@ export interface Action {
   /** What it does, and what cannot be undone. */
   text: string;
   warnings?: string[];
-  /** Asks what it would harm now. The dialog lists that, and waits for it before it offers the action. */
-  predict?: () => Promise<string[]>;
+  /** The lines of its plan. */
+  plan?: string[];
+  /** Why it is not offered. */
+  refusal?: string;
+  /** Asks what it would do now. The answer replaces these fields, and the dialog offers the action only then. */
+  predict?: () => Promise<Partial<Action>>;
   button: string;
   field?: { label: string; value: string; numeric?: boolean };
   command(value: string): string;

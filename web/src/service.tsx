@@ -1,15 +1,16 @@
 // One service: its deployment, its tasks and why they run where they do, how to reach it, and its logs.
 
 import { useEffect, useRef, useState } from "preact/hooks";
-import { deployment, restart, rollBack, runJob, scale, updateImage } from "./actions";
+import { deployment, restart, rollBack, rollBackStack, runJob, scale, updateImage } from "./actions";
 import { Button } from "./button";
 import { type ServiceDetail, useDetail } from "./detail";
 import { ago, counted, duration, local, localNote, shortImage, zoned } from "./format";
 import { Runs, TaskLogLink, Timeline } from "./history";
 import { type Line, followLogs, merged } from "./logs";
-import { type Host, type Service, type Task, activityOf, compare, describeWork, isJob, isWanted, look, runs, shortName, taskName } from "./model";
+import { type Host, type Service, type Task, activityOf, compare, describeWork, isJob, isWanted, look, releaseOf, runs, shortName, taskName } from "./model";
 import { Outdated } from "./outdated";
 import { CopyButton, Dot, Facts, type PageProps, Section, Swatch, Trouble, hostLink, logsLink, still } from "./parts";
+import { ReleaseState } from "./release";
 import { OwnRoutes } from "./routes";
 import { ShellDialog } from "./shell";
 import { Name, Text } from "./text";
@@ -28,6 +29,8 @@ export function ServicePage({ cluster, now, act, service }: Props) {
   // The sections below give the reasons for the problems of its routes and data.
   const [worst] = cluster.summary.problems.filter((one) => one.id === service.id || volumes.some(({ id }) => id === one.id));
   const problem = cluster.summary.problems.find((one) => one.id === service.id && one.kind === "service");
+  const release = releaseOf(cluster, service.stack);
+  const isRecorded = Object.values(cluster.deployments).some((one) => one.stack === service.stack);
   const job = isJob(service);
   const state = describeWork(service) || `${service.running} of ${counted(service.wanted, "task runs", "tasks run")}`;
   const calm = activityOf(service) === "running" ? "ok" : "idle";
@@ -50,11 +53,17 @@ export function ServicePage({ cluster, now, act, service }: Props) {
             {service.mode === "replicated" && <Button onClick={() => act(scale(service))}>Scale</Button>}
             <Button onClick={() => act(updateImage(service))}>Update image</Button>
             {detail?.can_roll_back && !isUnderWay(service) && <Button onClick={() => act(rollBack(service))}>Roll back</Button>}
+            {isRecorded && !release?.release && <Button onClick={() => act(rollBackStack(service.stack))}>Roll back</Button>}
             <Button onClick={() => act(job ? runJob(service) : restart(service))}>{job ? "Run now" : "Restart"}</Button>
           </div>
         )}
       </header>
-      <Deployment detail={detail} service={service} act={act} now={now} />
+      {release && (
+        <section>
+          <ReleaseState release={release} act={act} />
+        </section>
+      )}
+      {!release?.release && <Deployment detail={detail} service={service} act={act} now={now} />}
       <OwnRoutes service={service} cluster={cluster} now={now} />
       <Usage of={service} now={now} />
       <OwnVolumes volumes={volumes} warnings={detail?.data_warnings} cluster={cluster} now={now} />

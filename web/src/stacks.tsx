@@ -1,8 +1,11 @@
 // The heading of a stack in the list of services, with its deployments.
 
+import { rollBackStack } from "./actions";
+import { Button } from "./button";
 import { ago, count, counted, zoned } from "./format";
-import { ACTIVITIES, type Deployment, type Preview, type Service, activityOf, byName } from "./model";
-import { Dot, logsLink } from "./parts";
+import { ACTIVITIES, type Deployment, type Preview, type Service, activityOf, byName, releaseOf } from "./model";
+import { Advice, Dot, type PageProps, logsLink } from "./parts";
+import { ReleaseState } from "./release";
 
 /** `name` is empty for the services that belong to no stack. `deployments`: the newest first. */
 export interface Stack {
@@ -36,8 +39,10 @@ function describeServices(services: Service[]): string {
   return `${all}: ${present.map((word) => `${count(activities.filter((one) => one === word).length)} ${word}`).join(", ")}`;
 }
 
-export function StackRow({ stack: { name, services, deployments, preview }, now }: { stack: Stack; now: number }) {
+export function StackRow({ stack: { name, services, deployments, preview }, cluster, now, act }: PageProps & { stack: Stack }) {
   const [last] = deployments;
+  const release = releaseOf(cluster, name);
+  const mayRestore = (one: Deployment) => one.kept && one !== last && !release?.release;
   const title = (
     <>
       <h3 title={name}>{preview ? `${preview.project} › ${preview.branch}` : name || "Without a stack"}</h3>
@@ -53,12 +58,12 @@ export function StackRow({ stack: { name, services, deployments, preview }, now 
               {title}
               <span class="last">
                 <Dot level={LEVELS[last.result]} />
-                Deployment {last.number} {last.result}, {ago(last.time, now)}
+                {last.restores ? `Rollback to deployment ${last.restores}` : `Deployment ${last.number}`} {last.result}, {ago(last.time, now)}
               </span>
             </summary>
             <ol aria-label={`Deployments of ${name}`}>
               {deployments.map((deployment) => (
-                <DeploymentLine key={deployment.id} deployment={deployment} now={now} />
+                <DeploymentLine key={deployment.id} deployment={deployment} now={now} act={mayRestore(deployment) ? act : undefined} />
               ))}
             </ol>
           </details>
@@ -68,6 +73,7 @@ export function StackRow({ stack: { name, services, deployments, preview }, now 
         <a class="to-log" href={logsLink(name)} aria-label={`Logs of ${name || "services without a stack"}`}>
           Logs
         </a>
+        {release && <ReleaseState release={release} act={act} />}
         {preview && (
           <p class="preview">
             <span>Preview, ends {zoned(preview.ends)}</span>
@@ -85,7 +91,7 @@ export function StackRow({ stack: { name, services, deployments, preview }, now 
 
 const LEVELS = { running: "busy", succeeded: "ok", failed: "bad", interrupted: "warning", submitted: "idle", found: "idle", removed: "idle" };
 
-const DeploymentLine = ({ deployment: { number, result, restores, user, commit, time }, now }: { deployment: Deployment; now: number }) => (
+const DeploymentLine = ({ deployment: { stack, number, result, restores, reason, user, commit, time }, now, act }: Omit<PageProps, "cluster"> & { deployment: Deployment }) => (
   <li>
     <span>
       <Dot level={LEVELS[result]} />
@@ -99,5 +105,15 @@ const DeploymentLine = ({ deployment: { number, result, restores, user, commit, 
     <span class="time" title={zoned(time)}>
       {ago(time, now)}
     </span>
+    {reason && (
+      <p class="reason">
+        <Advice text={reason} />
+      </p>
+    )}
+    {act && (
+      <Button class="quiet" onClick={() => act(rollBackStack(stack, number))}>
+        Roll back to {number}
+      </Button>
+    )}
   </li>
 );

@@ -2,7 +2,7 @@
 
 import { useState } from "preact/hooks";
 import { Button } from "./button";
-import { Chart, type Mark } from "./chart";
+import { Chart, type Mark, levelOfMark } from "./chart";
 import { type Samples, useDetail } from "./detail";
 import { ago, bytes, count, milliseconds, percent, rate, zoned } from "./format";
 import type { Cluster, Host, Service } from "./model";
@@ -112,7 +112,7 @@ function Charts({ report, row, isHost, now }: { report: UsageReport; row: UsageR
       <ul class="marks">
         {row.Marks.slice(-LISTED_MARKS).reverse().map((mark) => (
           <li key={mark.Time + mark.Text} class="hint" title={zoned(mark.Time)}>
-            <Dot level={mark.Kind === "kill" ? "bad" : "ok"} />
+            <Dot level={levelOfMark(mark)} />
             <Text of={`${ago(mark.Time, now)}: ${mark.Text}`} />
           </li>
         ))}

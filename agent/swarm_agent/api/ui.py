@@ -29,6 +29,7 @@ from swarm_agent.model.routing.traffic import TrafficHistory
 from swarm_agent.node.cluster_node import ClusterNode
 from swarm_agent.node.manager_role import ManagerRole
 from swarm_agent.status.balance import find_advice
+from swarm_agent.status.deployments import list_releases
 from swarm_agent.status.hosts import host_of
 from swarm_agent.status.schema import HostPage, MemberRow, ServicePage, TrafficCharts
 from swarm_agent.status.service_page import service_page
@@ -70,6 +71,8 @@ async def handle(context: LocalContext) -> Response | Stream:
         case ["summary"]:
             async with _subscribed(manager, context.node) as feed:
                 return json_response(feed.tracker.summary)
+        case ["releases"]:
+            return json_response(list_releases(manager.store.view()))
         case ["advice"]:
             view = manager.store.view()
             objects = view.all(Node), view.all(Task), view.all(Service)

@@ -1,17 +1,42 @@
-"""The newest deployments of each stack. Clients report the user and the commit, so the page bounds them."""
+"""The newest deployments of each stack, and its release if that runs or has failed.
+
+Clients report the user and the commit, so the page bounds them.
+"""
 
 from __future__ import annotations
 
-from swarm_agent.model.stack.deployments import Deployment
-from swarm_agent.store.view import Reader
+from msgspec.structs import replace
 
-from .schema import DeploymentRow
+from swarm_agent.manager import history
+from swarm_agent.manager.ends.words import describe_result
+from swarm_agent.manager.predicates import mode_of
+from swarm_agent.model.objects import Service
+from swarm_agent.model.service.depends_on import STACK
+from swarm_agent.model.service.extensions import CRON
+from swarm_agent.model.specs import ServiceSpec, TaskSpec
+from swarm_agent.model.stack.deployments import Deployment, DeploymentResult
+from swarm_agent.model.stack.releases import Direction, Purpose, Release, ReleasePhase
+from swarm_agent.store.view import Reader
+from swarm_client.rules.words import join_names
+
+from .schema import DeploymentRow, ProgressRow, ReleaseRow
 
 NEWEST = 10
 """Number of deployments that the page gets for each stack."""
 
 LONGEST = 80
 """Characters of a user's name or a commit."""
+
+_PHASES = {
+    ReleasePhase.ARRIVING: "is being submitted",
+    ReleasePhase.PREPARING: "is preparing",
+    ReleasePhase.CHANGING: "is changing the services",
+    ReleasePhase.CHECKING: "is checking the site",
+    ReleasePhase.DECIDING: "is deciding how to go on",
+    ReleasePhase.CLOSING: "is cleaning up",
+    ReleasePhase.WATCHING: "succeeded, and the cluster is still watching it",
+}
+_DIRECTIONS = {Direction.BACK: "is going back", Direction.FORWARD: "is going forward again"}
 
 
 def deployments_of(view: Reader, stack: str) -> list[DeploymentRow]:
@@ -26,9 +51,89 @@ def deployments_of(view: Reader, stack: str) -> list[DeploymentRow]:
             commit=_bounded(one.commit),
             result=one.result,
             restores=one.restores,
+            reason=one.reason,
+            kept=one.kept,
         )
-        for one in sorted(view.find(Deployment, stack=stack), key=lambda one: one.number)[-NEWEST:]
+        for one in history.of_stack(view, stack)[-NEWEST:]
     ]
+
+
+def has_history(view: Reader, service: Service) -> bool:
+    """Return whether the service belongs to a stack whose deployments are recorded."""
+    return STACK in service.spec.labels and bool(view.find(Deployment, stack=service.spec.labels[STACK]))
+
+
+def list_releases(view: Reader) -> list[ReleaseRow]:
+    """Return the rows of all stacks, by name."""
+    stacks = {it.stack for it in view.all(Deployment)} | {it.stack for it in view.all(Release)}
+    return [row for stack in sorted(stacks) for row in releases_of(view, stack)]
+
+
+def releases_of(view: Reader, stack: str) -> list[ReleaseRow]:
+    """Return one row if a release of the stack runs, or if its last deployment has failed or done harm."""
+    entries = history.list_since_removal(view, stack)
+    last = entries[-1] if entries else Deployment()
+    active = max(
+        (it for it in view.find(Release, stack=stack) if it.is_active), key=lambda it: it.is_open, default=None
+    )
+    if active is not None and (active.is_open or not last.reason):
+        return [_describe_release(view, active)]
+    has_failed = last.result in (DeploymentResult.FAILED, DeploymentResult.INTERRUPTED)
+    if not (has_failed or last.reason) or not history.services_of(view, stack):
+        return []
+    text = f"{name_deployment(last)} {describe_result(last)}."
+    if has_failed:
+        text += f" {_describe_what_runs(view, entries)}."
+    return [ReleaseRow(id=stack, state="bad" if has_failed else "warning", text=text)]
+
+
+def name_deployment(entry: Deployment) -> str:
+    """Return the subject of a sentence."""
+    if entry.restores:
+        return f"The rollback to deployment {entry.restores}"
+    return f"Deployment {entry.number}"
+
+
+def _describe_release(view: Reader, release: Release) -> ReleaseRow:
+    entry = view.get(Deployment, release.entry_id)
+    subject = name_deployment(entry) if entry is not None else "A change"
+    subject = "The removal" if release.purpose is Purpose.REMOVE else subject
+    user = f" by {_bounded(release.user)}" if release.user else ""
+    doing, attempts = _PHASES[release.phase], release.attempts
+    if attempts and release.phase is ReleasePhase.CHANGING:
+        doing = _DIRECTIONS.get(attempts[-1].direction, doing)
+    cause = attempts[0].cause.partition("\n")[0].rstrip(".") if attempts else ""
+    return ReleaseRow(
+        id=release.stack,
+        state="warning" if cause else "busy" if release.is_open else "ok",
+        text=f"{subject}{user} failed: {cause}. It {doing}." if cause else f"{subject}{user} {doing}.",
+        phase=release.phase,
+        release=release.id if release.is_open else "",
+        progress=[
+            ProgressRow(name=it.name, state=it.state, text=it.text) for it in release.progress if release.is_open
+        ],
+    )
+
+
+def _describe_what_runs(view: Reader, entries: list[Deployment]) -> str:
+    """Compare the services with the last good deployment. The history cannot tell, because a user may keep a failed
+    version, and a converted database stays."""
+    good = next((it for it in reversed(entries) if it.kept), None)
+    if good is None:
+        return "There is no earlier deployment to go back to"
+    then, now = history.read_specs(view, good), {it.spec.name: it.spec for it in history.services_of(view, good.stack)}
+    changed = sorted(name for name in then | now if _to_version(then.get(name)) != _to_version(now.get(name)))
+    if not changed:
+        return f"The stack is back on deployment {good.number}"
+    verb = "differ" if changed[1:] else "differs"
+    return f"The last good deployment is {good.number}, but {join_names(changed)} {verb} from it"
+
+
+def _to_version(spec: ServiceSpec | None) -> TaskSpec | None:
+    """Neither a restart nor scaling makes a new version. A migration or a smoke test has none that runs."""
+    if spec is None or (mode_of(spec).is_job and CRON not in spec.labels):
+        return None
+    return replace(spec.task_template, force_update=0)
 
 
 def _bounded(text: str) -> str:

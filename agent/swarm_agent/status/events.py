@@ -1,21 +1,23 @@
 """The page's event list, as plain sentences.
 
 Most rows come from the cluster events that every manager already keeps. Moves and failures are derived from tasks,
-which record why they were created.
+which record why they were created. The results of deployments come from the stacks' histories.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from swarm_agent.manager.ends.words import describe_failure
+from swarm_agent.manager.ends.words import describe_failure, describe_result
 from swarm_agent.manager.events import Event
 from swarm_agent.manager.orchestrator.tasks import Cause, age_order, histories, predecessors
 from swarm_agent.model import times
 from swarm_agent.model.objects import Node, Service, Task
+from swarm_agent.model.stack.deployments import Deployment, DeploymentResult
 from swarm_agent.store.view import Reader
 from swarm_client.rules.words import format_count
 
+from .deployments import has_history, name_deployment
 from .schema import EventRow
 from .services import host_name
 
@@ -37,15 +39,22 @@ _MOVES = {
 _REPORTED = (*_MOVES, Cause.RESTART)
 
 
-def rows_of_event(event: Event) -> list[EventRow]:
+def rows_of_event(view: Reader, event: Event) -> list[EventRow]:
     """The rows for one cluster event (manager/events.py)."""
     actor, kind = event["Actor"], event["Type"]
     moment = times.rfc3339(event["timeNano"])
     service = actor["ID"] if kind == "service" else ""
     node = actor["ID"] if kind == "node" else ""
+    about = dict(actor["Attributes"])
+    if (
+        about.get("updatestate.new") == "completed"
+        and (found := view.get(Service, service))
+        and has_history(view, found)
+    ):
+        del about["updatestate.new"]  # the release may still fail, and its way back is an update too
     return [
         EventRow(id=f"{moment}.{actor['ID']}.{what}", time=moment, text=text, kind=what, service=service, node=node)
-        for what, text in _sentences(kind, event["Action"], actor["Attributes"])
+        for what, text in _sentences(kind, event["Action"], about)
     ]
 
 
@@ -88,6 +97,23 @@ def _of_node(name: str, action: str, about: dict[str, str]) -> Iterator[tuple[st
         yield "node", f"{name} is down"
     elif state == "ready" and about.get("state.old") == "down":
         yield "node", f"{name} is back"
+
+
+def rows_of_deployment(entry: Deployment, time: str) -> list[EventRow]:
+    """The row for a deployment's result, if it has one."""
+    if entry.result in (DeploymentResult.RUNNING, DeploymentResult.FOUND, DeploymentResult.REMOVED):
+        return []
+    text = f"{name_deployment(entry)} of {entry.stack} {describe_result(entry)}"
+    return [EventRow(id=f"{time}.{entry.id}", time=time, text=text, kind="deploy")]
+
+
+def rows_of_histories(view: Reader) -> Iterator[EventRow]:
+    """The rows of all past deployments. If a later one has changed an entry, only its beginning is known."""
+    following: dict[str, str] = {}
+    for entry in sorted(view.all(Deployment), key=lambda it: -it.number):
+        is_changed = entry.stack in following and entry.updated_at >= following[entry.stack]
+        yield from rows_of_deployment(entry, entry.created_at if is_changed else entry.updated_at)
+        following[entry.stack] = entry.created_at
 
 
 def rows_of_node(node: Node) -> list[EventRow]:

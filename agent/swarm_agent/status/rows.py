@@ -7,9 +7,9 @@ from typing import Generic, TypeVar
 
 from swarm_agent.model.times import SECOND
 
-from .schema import DeploymentRow, RouteRow, VolumeRow
+from .schema import DeploymentRow, ReleaseRow, RouteRow, VolumeRow
 
-R = TypeVar("R", DeploymentRow, RouteRow, VolumeRow)
+R = TypeVar("R", DeploymentRow, ReleaseRow, RouteRow, VolumeRow)
 
 RECHECK = 30 * SECOND
 """How often all rows are recomputed. A certificate expires and a backup gets overdue without a change in the store."""

@@ -184,7 +184,8 @@ class RouteRow(Shape, frozen=True):
 
 
 class DeploymentRow(Shape, frozen=True):
-    """A deployment of a stack. `result`: a `DeploymentResult`. `restores`: the number that a rollback restored."""
+    """A deployment of a stack. `result`: a `DeploymentResult`. `restores`: the number that a rollback restored.
+    `reason`: why it has failed, or what its watch has seen. `kept`: a rollback can restore it."""
 
     id: str
     stack: str
@@ -194,6 +195,28 @@ class DeploymentRow(Shape, frozen=True):
     commit: str
     result: str
     restores: int
+    reason: str
+    kept: bool
+
+
+class ProgressRow(Shape, frozen=True):
+    """A `ServiceProgress` of model/stack/releases.py."""
+
+    name: str
+    state: str
+    text: str
+
+
+class ReleaseRow(Shape, frozen=True):
+    """A stack's release that runs or has failed. `id`: the stack. `state`: as in `Summary`. `text`: sentences.
+    `phase`: a `ReleasePhase`. `release`: its id, while it can be cancelled."""
+
+    id: str
+    state: str
+    text: str
+    phase: str = "ended"
+    release: str = ""
+    progress: list[ProgressRow] = []
 
 
 class EventRow(Shape, frozen=True):
@@ -230,6 +253,7 @@ class Overview(Shape, frozen=True):
     routes: dict[str, RouteRow]
     events: list[EventRow]
     deployments: dict[str, DeploymentRow]
+    releases: dict[str, ReleaseRow]
     previews: list[PreviewRow] = []
 
 
@@ -245,6 +269,7 @@ class OverviewChange(Shape, frozen=True, omit_defaults=True):
     routes: dict[str, RouteRow | None] = {}
     events: list[EventRow] = []
     deployments: dict[str, DeploymentRow | None] = {}
+    releases: dict[str, ReleaseRow | None] = {}
     previews: list[PreviewRow] | None = None  # all of them
 
 
@@ -329,7 +354,8 @@ class RunRow(Shape, frozen=True):
 
 class ServicePage(Shape, frozen=True):
     """`reach`: addresses from outside, and names inside the cluster. `why`: see `swarmctl explain`.
-    `data_warnings`: about its volumes that are not managed. `timeline` and `runs`: newest first."""
+    `data_warnings`: about its volumes that are not managed. `timeline` and `runs`: newest first.
+    `can_roll_back`: by itself, as in Swarm. A service of a stack with a history goes back only with its stack."""
 
     id: str
     name: str

@@ -18,6 +18,7 @@ from swarm_agent.model.service.runs import is_run, stack_in
 from swarm_agent.store.view import Reader
 
 from .compose import compose, network_name
+from .deployments import has_history
 from .schema import RunRow, ServicePage, Slot, TaskStory, TimelineRow, UpdateProgress
 from .services import block, ports_of
 
@@ -37,7 +38,7 @@ def service_page(
         name=service.spec.name,
         slots=[_slot(facts, history, per_node=mode_of(service.spec).is_per_node) for history in slots.values()],
         update=_progress(facts, service, slots.values(), now),
-        can_roll_back=service.previous_spec is not None,
+        can_roll_back=service.previous_spec is not None and not has_history(view, service),
         reach=_reach(view, service),
         compose=compose(view, service, redact=redact),
         why=why,

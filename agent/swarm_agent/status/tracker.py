@@ -10,18 +10,21 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import TypeVar
 
 from swarm_agent.manager.control import levels
+from swarm_agent.manager.ends.words import describe_result
 from swarm_agent.manager.events import Event, event_of
 from swarm_agent.model import times
 from swarm_agent.model.objects import Fault, Node, Service, Task
+from swarm_agent.model.service.depends_on import STACK
 from swarm_agent.model.service.ends import EndRecord
 from swarm_agent.model.stack.deployments import Deployment
+from swarm_agent.model.stack.releases import Release
 from swarm_agent.store.view import Change, Reader
 from swarm_client.rules.words import format_count, join_names
 
 from . import access_keys, disks, encryption, faults, floating, images, moves, previews, receivers, releases, stalls
 from .activity import describe_activities, judge_activity
-from .deployments import deployments_of
-from .events import rows_of_event, rows_of_node, rows_of_tasks
+from .deployments import deployments_of, list_releases, releases_of
+from .events import rows_of_deployment, rows_of_event, rows_of_histories, rows_of_node, rows_of_tasks
 from .hosts import host_of, node_problem, quorum_problem
 from .routes import RouteRows
 from .rows import GroupedRows
@@ -33,6 +36,7 @@ from .schema import (
     OverviewChange,
     PreviewRow,
     Problem,
+    ReleaseRow,
     ServiceRow,
     Summary,
     TaskBlock,
@@ -65,6 +69,7 @@ class OverviewTracker:
         self._services: dict[str, ServiceSummary] = {}
         self._volumes, self._routes = VolumeRows(), RouteRows()
         self._deployments = GroupedRows[DeploymentRow]()
+        self._releases = GroupedRows[ReleaseRow]()
         self._previews: list[PreviewRow] = []
         self._node_problems: dict[str, Problem] = {}
         self._events: deque[EventRow] = deque(maxlen=EVENTS)
@@ -73,10 +78,13 @@ class OverviewTracker:
 
     def load(self, view: Reader, history: Iterable[Event], *, now: int, has_leader: bool) -> Iterator[None]:
         """Compute the first state. Yields after each batch, so that a large cluster does not block the event loop."""
-        past = [row for event in history for row in rows_of_event(event)] + rows_of_tasks(view, view.all(Task))
+        past = [row for event in history for row in rows_of_event(view, event)] + rows_of_tasks(view, view.all(Task))
         past += [row for node in view.all(Node) for row in rows_of_node(node)]
+        past += rows_of_histories(view)
         self._events.extend(sorted(past, key=lambda row: row.time))
         self._previews = previews.list_rows(view)
+        for row in list_releases(view):
+            self._releases.put(row.id, [row])
         yield from self.load_summary(view, now=now, has_leader=has_leader)
 
     def load_summary(self, view: Reader, *, now: int, has_leader: bool) -> Iterator[None]:
@@ -113,6 +121,7 @@ class OverviewTracker:
             routes=self._routes.rows(),
             events=list(reversed(self._events)),
             deployments=self._deployments.rows(),
+            releases=self._releases.rows(),
             previews=self._previews,
         )
 
@@ -129,13 +138,14 @@ class OverviewTracker:
         volumes = self._volumes.refresh(view, changes, service_ids, now)
         routes = self._routes.refresh(view, changes, service_ids, now)
         deployed = self._refresh_deployments(view, (it.new or it.old for it in changes if it.kind is Deployment))
+        released = self._refresh_releases(view, changes)
         events = self._record_events(view, changes, now)
         summary = self._summarize(view, now, has_leader)
         changed = summary != self._summary
         self._summary = summary
         earlier, self._previews = self._previews, previews.list_rows(view)
         previewed = earlier != self._previews
-        if not (changed or nodes or services or tasks or volumes or routes or events or deployed or previewed):
+        if not any((changed, nodes, services, tasks, volumes, routes, events, deployed, released, previewed)):
             return None
         return OverviewChange(
             now=times.rfc3339(now),
@@ -147,6 +157,7 @@ class OverviewTracker:
             routes=routes,
             events=events,
             deployments=deployed,
+            releases=released,
             previews=self._previews if previewed else None,
         )
 
@@ -155,6 +166,15 @@ class OverviewTracker:
         changed: dict[str, DeploymentRow | None] = {}
         for stack in dict.fromkeys(one.stack for one in touched):
             changed |= self._deployments.put(stack, deployments_of(view, stack))
+        return changed
+
+    def _refresh_releases(self, view: Reader, changes: Sequence[Change]) -> dict[str, ReleaseRow | None]:
+        """Recompute the stacks that these changes concern and return the rows that changed."""
+        stacks = {(it.new or it.old).stack for it in changes if it.kind in (Deployment, Release)}
+        stacks |= {(it.new or it.old).spec.labels.get(STACK, "") for it in changes if it.kind is Service}
+        changed: dict[str, ReleaseRow | None] = {}
+        for stack in stacks:
+            changed |= self._releases.put(stack, releases_of(view, stack))
         return changed
 
     def _refresh_nodes(self, view: Reader, ids: Iterable[str], now: int) -> dict[str, HostRow | None]:
@@ -190,7 +210,10 @@ class OverviewTracker:
         rows: list[EventRow] = []
         for change in changes:
             event = event_of(change, now)
-            rows += rows_of_event(event) if event is not None else []
+            rows += rows_of_event(view, event) if event is not None else []
+            if change.kind is Deployment and change.new is not None:
+                is_news = change.old is None or describe_result(change.old) != describe_result(change.new)
+                rows += rows_of_deployment(change.new, change.new.updated_at) if is_news else []
             if change.kind is Node and change.new is not None and change.old is not None:
                 rows += rows_of_node(change.new) if change.new.renewed_at != change.old.renewed_at else []
         rows += rows_of_tasks(view, [change.new for change in changes if change.kind is Task and change.old is None])

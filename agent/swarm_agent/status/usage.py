@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from functools import reduce
 
 from swarm_agent.manager.ends.records import read_records
+from swarm_agent.manager.ends.words import describe_result
 from swarm_agent.manager.loss.memory import Measured
 from swarm_agent.manager.volumes.records import by_name
 from swarm_agent.model.objects import Node, Service, Task
@@ -234,8 +235,9 @@ def _mark_deployments(deployments: Sequence[Deployment]) -> Iterator[UsageMark]:
     for entry in (it for it in deployments if it.result is not DeploymentResult.FOUND):
         rollback = f" (rollback to {entry.restores})" if entry.restores else ""
         commit = f", commit {entry.commit[:8]}" if entry.commit[:1].isalnum() else ""
-        text = f"deployment {entry.number} of {entry.stack}{rollback}{commit}: {entry.result}"
-        yield UsageMark(entry.created_at, "deployment", text)
+        text = f"deployment {entry.number} of {entry.stack}{rollback}{commit}: {describe_result(entry)}"
+        has_failed = entry.result in (DeploymentResult.FAILED, DeploymentResult.INTERRUPTED)
+        yield UsageMark(entry.created_at, "failure" if has_failed else "deployment", text)
 
 
 def _mark_updates(records: Sequence[EndRecord], deployments: Sequence[Deployment]) -> Iterator[UsageMark]:

@@ -8,6 +8,7 @@
 | POST /sign-in, /sign-out | exchange a token for the cookie; delete the cookie |
 | /api/… | the agent's answer to the same request without /api, if the role allows it |
 | GET /terminal/TASK | a shell, for `operate` (terminal.py) |
+| GET, POST /rollbacks/STACK | the plan of a rollback, and its submission, for `operate` (rollback.py) |
 """
 
 from __future__ import annotations
@@ -23,10 +24,14 @@ from pathlib import Path
 
 from aiohttp import web
 
+from swarm_client.api.client import Client
+from swarm_client.api.errors import ClientError
+
 from . import terminal
+from .rollback import roll_back
 from .rules import LOOPBACK, Role, User, host_name, is_allowed, is_same_origin
 from .sign_in import ClusterTokens, LocalSignIn
-from .upstream import Upstream, send
+from .upstream import USER, Upstream, send
 
 MAX_BODY = 8 << 20
 MAX_LINE = 16 << 10  # has room for the longest pattern of a search; aiohttp logs the start of a longer line
@@ -80,6 +85,8 @@ class Gateway:
         self.app.router.add_post("/sign-out", self._post_sign_out)
         self.app.router.add_route("*", "/api/{path:.*}", self._signed_in(self._api))
         self.app.router.add_get("/terminal/{task}", self._signed_in(self._terminal))
+        for method in ("GET", "POST"):
+            self.app.router.add_route(method, r"/rollbacks/{stack:[A-Za-z0-9][\w.-]*}", self._signed_in(self._rollback))
         self.app.router.add_get("/{name:.+}", serve_file)
 
     # --- middleware for all requests ---------------------------------------------------------------------------------
@@ -204,6 +211,22 @@ class Gateway:
         if not _TASK.fullmatch(task):
             return refusal(404, "there is no such task")
         return await terminal.serve(request, self.upstream, task, user)
+
+    async def _rollback(self, request: web.Request, user: User) -> web.Response:
+        if user.role is not Role.OPERATE:
+            return refusal(403, "a rollback needs the role operate")
+        try:
+            number = int(request.query["number"]) if "number" in request.query else None
+        except ValueError:
+            return refusal(400, "the deployment must be a number")
+        digest = request.query.get("digest", "") if request.method == "POST" else None
+        client = Client(self.upstream.socket, name=self.upstream.name)
+        client.headers = {USER: user.name}
+        try:
+            plan = await asyncio.to_thread(roll_back, client, request.match_info["stack"], number, user.name, digest)
+        except ClientError as error:
+            return refusal(409, error.text)
+        return web.json_response(asdict(plan), headers={"Cache-Control": "no-store"})
 
 
 async def serve_file(request: web.Request) -> web.Response:

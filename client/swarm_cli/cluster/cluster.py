@@ -29,6 +29,7 @@ from .losses import show_losses
 from .problems import ERROR, WARNING, require_none, show_problems
 from .timeline import format_timeline
 
+RELEASES = "/swarm-agent/v1/ui/releases"
 NODES = 20  # maximum number of nodes that `explain` shows
 INFO_SECONDS = 10.0  # /info needs the engine, which may hang
 
@@ -72,15 +73,19 @@ def add_commands(commands: Commands) -> None:
 
 
 def status(client: Client, console: Console, as_json: bool = False, check: str | None = None) -> None:
-    """Show the cluster in one screen, as this host sees it. The problems come first."""
+    """Show the cluster in one screen, as this host sees it. The problems come first, then the releases that run or
+    have failed."""
     if report := quorum.without_leader(client):
         quorum.refuse(report, console, as_json)
     found = read_problems(client)
     advice = [] if found.unknown else read_advice(client)
+    releases = [] if found.unknown else client.optional(RELEASES) or []
     if as_json:
-        _show_json(client, console, found, advice)
+        _show_json(client, console, found, advice, releases)
     else:
         show_problems(found, console)
+        if releases:
+            console.print("".join(f"stack {one['id']}: {one['text']}\n" for one in releases))
         for one in advice:
             console.print(f"advice: {one['text']}\n  {one['remedy']}\n")
         _show_state(client, console, _this_host(client, found))
@@ -98,13 +103,16 @@ def _this_host(client: Client, found: ProblemList) -> dict[str, Any]:
         return {"LocalNodeState": "unknown", "ControlAvailable": True, "Error": f"cannot ask its engine: {error.text}"}
 
 
-def _show_json(client: Client, console: Console, found: ProblemList, advice: list[dict[str, str]]) -> None:
+def _show_json(
+    client: Client, console: Console, found: ProblemList, advice: list[dict[str, str]], releases: list[dict[str, Any]]
+) -> None:
     swarm = _this_host(client, found)
     lists = {}
     if swarm.get("ControlAvailable"):
         lists = {"Nodes": list_nodes(client), "Services": client.get("/v1.41/services", status=True)}
     problems = None if found.unknown else found.problems
-    console.print_json(data={"Problems": problems, "Advice": advice, "Host": swarm, **lists})
+    told = [{"Stack": one["id"], "Phase": one["phase"], "Text": one["text"]} for one in releases]
+    console.print_json(data={"Problems": problems, "Advice": advice, "Releases": told, "Host": swarm, **lists})
 
 
 def _show_state(client: Client, console: Console, swarm: dict[str, Any]) -> None:

@@ -42,6 +42,8 @@ TOKENS = "/swarm-agent/v1/page-tokens"
         ("POST", "/services/web/update", False, True),
         ("POST", "/nodes/abc/update", False, True),
         ("POST", "/swarm-agent/v1/services/web/pause", False, True),
+        ("POST", "/swarm-agent/v1/releases/abc/cancel", False, True),
+        ("POST", "/swarm-agent/v1/releases", False, False),
         ("GET", "/distribution/registry.lab:5000/shop/api:2/json", False, True),
         ("GET", "/distribution/../containers/json", False, False),
         ("DELETE", "/services/web", False, False),
@@ -142,6 +144,7 @@ async def test_a_signed_in_browser_reads_but_other_sites_cannot_use_it(browser: 
     await browser.ask("GET", f"/?token={browser.sign_in.invitation}")
     assert await browser.ask("GET", "/api/swarm-agent/v1/ui/state") == 200
     assert await browser.ask("POST", "/api/services/web/update") == 403  # the role does not allow it
+    assert [await browser.ask(method, "/rollbacks/shop") for method in ("GET", "POST")] == [403, 403]
     assert await browser.ask("POST", "/sign-out", {"Origin": "http://evil.example"}) == 403
     assert await browser.ask("GET", "/session", {"Host": "evil.example"}) == 421
     upgrade = {"Upgrade": "websocket", "Connection": "Upgrade", "Origin": "http://evil.example"}

@@ -10,7 +10,7 @@ from swarm_client.rules.words import format_stamp
 
 from .records import read_records
 from .sweeper import KEPT_FOR
-from .words import advise, describe_end
+from .words import advise, describe_end, describe_result
 
 
 def build_timeline(view: Reader, name: str, stack: str, now: int) -> list[TimelineEntry]:
@@ -63,12 +63,13 @@ def _describe_deployment(deployment: Deployment, service: str) -> TimelineEntry:
     rollback = f" (rollback to {deployment.restores})" if deployment.restores else ""
     has_commit = deployment.commit[:1].isalnum()  # outside git, it can be just "(only web)"
     commit = f"{' of commit' if has_commit else ''} {deployment.commit}".rstrip()
-    evidence = f"; {deployment.evidence[service]}" if service in deployment.evidence else ""
+    # A service's check may have passed although the deployment has failed.
+    evidence = f"; {deployment.evidence[service]}" if service in deployment.evidence and not deployment.reason else ""
     user = f" by {deployment.user}" if deployment.user else ""
     return TimelineEntry(
         time=deployment.created_at,
         first_time=deployment.created_at,
         kind="deployment",
-        text=f"deployment {deployment.number}{rollback}{commit}{user}: {deployment.result}{evidence}",
+        text=f"deployment {deployment.number}{rollback}{commit}{user}: {describe_result(deployment)}{evidence}",
         failed=deployment.result is DeploymentResult.FAILED,
     )

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from swarm_agent.model.objects import Task
 from swarm_agent.model.service.ends import OF_MEMORY, EndCause, EndFacts
+from swarm_agent.model.stack.deployments import Deployment, DeploymentResult
 from swarm_client.rules.words import format_size
 
 from .causes import collect_facts, find_cause
@@ -104,3 +105,11 @@ def describe_failure(task: Task) -> str:
     """Return a failed task's cause as a sentence, or else its error."""
     told = describe_task_end(task)
     return f"the task {told}" if told else task.status.err
+
+
+def describe_result(entry: Deployment) -> str:
+    """Say how a deployment has ended, with the reason of its failure, or with the harm that its watch has seen."""
+    result = "was interrupted" if entry.result is DeploymentResult.INTERRUPTED else entry.result.value
+    if not entry.reason:
+        return result
+    return f"{result}{', but later' if entry.result is DeploymentResult.SUCCEEDED else ''}: {entry.reason.rstrip('.')}"

@@ -315,7 +315,7 @@ def finish(tx: Tx, id_: str, ending: Ending) -> Deployment:
     aftermath = aftermath if is_possible else None
     ended = replace(find_running(tx, id_), result=result, whole=whole, aftermath=aftermath, reason=ending.reason)
     ended = replace(ended, failed_images=[it for it in ending.failed_images if len(it) <= 2 * _LONGEST][:MOST_BACKUPS])
-    ended = replace(ended, baseline=_hand_on_baseline(ended), site=None)
+    ended = replace(ended, undone=ending.undone, baseline=_hand_on_baseline(ended), site=None)
     ended = replace(ended, evidence=_collect_evidence(tx, ended) | ended.evidence)
     before = [it for it in of_stack(tx, ended.stack) if it.number < ended.number]
     if result is DeploymentResult.FAILED and before and before[-1].source is not None:

@@ -6,13 +6,10 @@ from swarm_cli.arguments import Commands, add_verb
 from swarm_cli.output import Output
 from swarm_cli.session import Session
 from swarm_client.api.errors import ClientError
-from swarm_client.api.levels import require_release
-from swarm_client.deploy.rollout.following import DEPLOY, describe_release
-from swarm_client.deploy.rollout.running_jobs import describe_running_jobs
-from swarm_client.resources import releases
+from swarm_client.deploy.rollout.following import describe_release
+from swarm_client.operations.stack_cancel import cancel_release, find_cancellable
 from swarm_client.resources.history import read_history
 from swarm_client.resources.origins import identify_user
-from swarm_client.rules.levels import RELEASE_OBJECTS
 
 from .changing import make_follower
 from .known import check_name
@@ -35,23 +32,13 @@ def cancel(session: Session, output: Output, force: bool) -> None:
     """
     session.fails_over = True
     stack = Stack(session)
-    require_release(stack.client, RELEASE_OBJECTS, "`swarm cancel`")
-    if (release := releases.find_open(stack.client, stack.name)) is None:
+    follower = make_follower(session, stack)
+    if (release := find_cancellable(follower)) is None:
         raise _explain_absence(session, stack)
     output.heading(f"Cancelling: {describe_release(release)}")
-    ended = make_follower(session, stack).await_result(
-        releases.cancel(stack.client, release, identify_user(), force=force)
-    )
-    lines = [*ended["Report"], *describe_running_jobs(stack.client, stack.name)]
-    if ended["Result"] == releases.SUCCEEDED:
-        remedy = "`swarm rollback` undoes it" if ended["Purpose"] == DEPLOY else ""
-        raise ClientError("the release has succeeded before it could be cancelled", remedy=remedy)
-    if not ended["IsUndone"] and not force:
-        raise ClientError("\n".join(["the release has ended, but the stack is not wholly as it was", *lines]))
-    output.heading(f"Stack {stack.name} is as it was" if ended["IsUndone"] else "The release has ended where it was")
+    is_undone, lines = cancel_release(follower, release, identify_user(), force=force)
+    output.heading(f"Stack {stack.name} is as it was" if is_undone else "The release has ended where it was")
     output.diff(f"  {line}" for line in lines)
-    if not ended["IsUndone"]:
-        output.line("`swarm rollback` restores the last good deployment, and `swarm deploy` brings the files' version.")
 
 
 def _explain_absence(session: Session, stack: Stack) -> ClientError:

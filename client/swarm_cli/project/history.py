@@ -8,12 +8,14 @@ from swarm_cli.session import Session
 from swarm_client.api.answers import Json
 from swarm_client.deploy.data.backup_plans import list_finished_backups
 from swarm_client.resources.backup_jobs import ID
-from swarm_client.resources.history import read_history
+from swarm_client.resources.history import DOWN, FORWARD, find_running, read_history
 from swarm_client.resources.image_copies import find_lost
 from swarm_client.resources.origins import Entry
 
 from .known import check_name
 from .stack import Stack, format_local_time
+
+_AFTERMATHS = {FORWARD: "went forward again", DOWN: "went back, site in doubt"}
 
 
 def add_commands(commands: Commands) -> None:
@@ -21,25 +23,40 @@ def add_commands(commands: Commands) -> None:
 
 
 def history(session: Session, output: Output, form: str) -> None:
-    """List the deployments, oldest first. `swarm rollback` can restore the deployments marked as KEPT."""
+    """List the deployments, oldest first, and say which one runs. `swarm rollback` can restore those marked as KEPT."""
     stack = Stack(session)
     entries = read_history(stack.client, stack.name)
     if not entries:
         check_name(session, stack)
     lost = find_lost(stack.client, stack.name, (image for entry in entries for image in entry.images))
+    running = find_running(entries)
     if form == "json":
-        output.json([_make_document(entry, lost) for entry in entries])
+        output.json([_make_document(entry, lost, entry is running) for entry in entries])
     elif entries:
         columns = {"BACKUP": _backups, "EVIDENCE": lambda entry: _describe_evidence(entry, stack.name)}
         columns["ALLOWED"] = lambda entry: ", ".join(entry.allowed)
+        columns["REASON"] = lambda entry: entry.reason
         filled = {title: describe for title, describe in columns.items() if any(map(describe, entries))}
         rows = [(*_cells(entry, lost), *(describe(entry) for describe in filled.values())) for entry in entries]
         output.table(("N", "TIME", "USER", "COMMIT", "RESULT", "KEPT", *filled), rows)
+        output.aside(_describe_present(entries, running))
     else:
         output.aside(f"No deployment is recorded for {stack}")
 
 
-def _make_document(entry: Entry, lost: set[str]) -> Json:
+def _describe_present(entries: list[Entry], running: Entry | None) -> str:
+    last = entries[-1]
+    if running is not None:
+        version = f", with the version of deployment {running.restores}" if running.restores else ""
+        return f"Deployment {running.number} runs{version}."
+    if last.result == "running":
+        return f"Deployment {last.number} is in progress."
+    if last.result == "removed" and not last.is_partial:
+        return "No deployment runs."
+    return "The stack is not known to run one deployment wholly; see `swarm ps`."
+
+
+def _make_document(entry: Entry, lost: set[str], runs: bool) -> Json:
     found, lost_images = entry.json, sorted(lost.intersection(entry.images))
     return {
         "Number": found.get("Number"),
@@ -47,6 +64,9 @@ def _make_document(entry: Entry, lost: set[str]) -> Json:
         "User": found.get("User"),
         "Commit": found.get("Commit"),
         "Result": found.get("Result"),
+        "Reason": entry.reason,
+        "Undone": entry.undone,
+        "Runs": runs,
         "Restores": found.get("Restores"),
         "Kept": entry.kept and not lost_images,
         "Images": found.get("Images"),
@@ -64,7 +84,9 @@ def _describe_evidence(entry: Entry, stack: str) -> str:
 
 
 def _cells(entry: Entry, lost: set[str]) -> tuple[object, ...]:
-    result = entry.result + (f" (rollback to {entry.restores})" if entry.restores else "")
+    end = "undone" if entry.undone else _AFTERMATHS.get(entry.aftermath, "")
+    remarks = ", ".join(filter(None, (f"rollback to {entry.restores}" if entry.restores else "", end)))
+    result = f"{entry.result} ({remarks})" if remarks else entry.result
     kept = "no: image lost" if lost.intersection(entry.images) else "yes" if entry.kept else ""
     return entry.number, format_local_time(entry.created_at), entry.user, entry.commit, result, kept
 

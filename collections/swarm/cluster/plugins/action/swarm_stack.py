@@ -38,6 +38,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.project
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.project.builder_taken import use_local_images
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.project.folder_layers import pack_changes
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.project.origin import read_origin
+from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.origins import identify_user
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.stack_variables import (
     Stored,
     decode_option,
@@ -124,6 +125,8 @@ class ActionModule(Declaring):
         compose = options.pop("compose", None)
         for key in (it for it in ("name", "preview") if it in options and options[it] in (None, "")):
             raise AnsibleActionFail(f"{key} is empty; check the variable that should give it")
+        if options.get("state") in ("rolled_back", "cancelled"):
+            return {**options, "origin": {"User": identify_user()}}
         if options.get("state", "present") != "present":
             return options
         is_stack_file = options.get("mode", "stack") == "stack"

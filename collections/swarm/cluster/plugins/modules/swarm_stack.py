@@ -15,8 +15,9 @@ description:
     diff mode. The file is read on the controller.
   - Objects get the same names and labels as with Docker, so C(docker stack) and this module can manage the same stack.
   - Waits until all services of the stack are running. The module fails if an update is paused or rolled back.
-    With O(mode=compose), it then rolls back the whole release, except migrations and databases on a new image.
-  - One deployment or removal of a stack runs at a time. Another one waits for it.
+    With O(mode=compose), the whole release then goes back, except migrations and databases on a new image.
+  - The cluster carries out each release, also if Ansible is interrupted. A task with the same files follows a release
+    that is running, and any other task waits for it.
   - Service settings that the file omits are reset to their defaults. The exception is the number of tasks, which is
     kept if C(deploy.replicas) is omitted.
 version_added: 0.2.0
@@ -35,9 +36,33 @@ options:
     description:
       - Whether the stack should exist. V(absent) finds the stack's objects by their label and needs no compose file.
         Volumes stay, and so do the secrets that open their backups.
+      - V(rolled_back) restores O(deployment), and changes nothing if that version runs. Without O(deployment), it
+        undoes the last deployment, whether that has succeeded, has failed or is still running. Nothing changes if the
+        stack's last change was a rollback, so a repeated run goes no further back.
+      - V(cancelled) takes back the release that is running, and changes nothing if none runs. It fails if the stack
+        cannot go back wholly.
+      - V(rolled_back) and V(cancelled) need no compose file.
     type: str
-    choices: [present, absent]
+    choices: [present, absent, rolled_back, cancelled]
     default: present
+  deployment:
+    description:
+      - With O(state=rolled_back), the number of the deployment to restore, as C(swarm history) shows it.
+    type: int
+    version_added: 0.11.0
+  with_data:
+    description:
+      - With O(state=rolled_back), also restore the backups that later deployments have made, and set the newer data
+        aside. A repeated run restores nothing.
+    type: bool
+    default: false
+    version_added: 0.11.0
+  force:
+    description:
+      - With O(state=cancelled), end the release at once, even if the stack then runs parts of two versions.
+    type: bool
+    default: false
+    version_added: 0.11.0
   mode:
     description:
       - How the compose files are interpreted. V(stack) interprets them as C(docker stack deploy) does.
@@ -212,6 +237,13 @@ options:
       - Whether to wait until all services converge and the tasks of removed services are gone.
     type: bool
     default: true
+  wait_for_watch:
+    description:
+      - With O(mode=compose), also wait for the minutes after the release in which the cluster may roll it back, and
+        fail if it does.
+    type: bool
+    default: false
+    version_added: 0.11.0
   wait_timeout:
     description:
       - Total number of seconds to wait for all services.
@@ -276,6 +308,23 @@ EXAMPLES = r"""
     file: [shop/compose.yaml]
     mode: compose
 
+- name: Undo the last deployment
+  swarm.cluster.swarm_stack:
+    name: shop
+    state: rolled_back
+
+- name: Restore deployment 7 with its data
+  swarm.cluster.swarm_stack:
+    name: shop
+    state: rolled_back
+    deployment: 7
+    with_data: true
+
+- name: Take back a release that is running
+  swarm.cluster.swarm_stack:
+    name: shop
+    state: cancelled
+
 - name: Remove the stack
   swarm.cluster.swarm_stack:
     name: web
@@ -283,6 +332,12 @@ EXAMPLES = r"""
 """
 
 RETURN = r"""
+deployment:
+  description: The number of the deployment whose version the stack runs after the task.
+  type: int
+  returned: with O(state=rolled_back)
+  version_added: 0.11.0
+  sample: 7
 findings:
   description: What the checks have found, also if the module fails. C(allowed) is true for a finding that was waived.
   type: list
@@ -297,7 +352,7 @@ services:
     - With O(mode=compose), C(evidence) says what the check of a service's answers has seen, if it had one.
   type: list
   elements: dict
-  returned: always
+  returned: with O(state=present) or O(state=absent)
   sample:
     - name: shop_web
       running: 3
@@ -367,10 +422,24 @@ actions:
 
 from ansible_collections.swarm.cluster.plugins.module_utils.declare import run_and_exit
 from ansible_collections.swarm.cluster.plugins.module_utils.stack_project import PreviewRemoval, Recall, Stack
+from ansible_collections.swarm.cluster.plugins.module_utils.stack_releases import Cancellation, Rollback
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.client import CONNECTION_SPEC
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.registry_logins import REGISTRY_SPEC
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.resources.service import RESOLVE
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_module import SwarmModule
+
+
+def _check_state_options(module):
+    """An ignored `deployment` would deploy the files, or remove the stack, instead of a rollback."""
+    params = module.params
+    if (params["deployment"] is not None or params["with_data"]) and params["state"] != "rolled_back":
+        module.fail_json(msg="deployment and with_data need state: rolled_back")
+    if params["deployment"] is not None and params["deployment"] < 1:
+        module.fail_json(msg="deployment must be 1 or more; check the variable that should give it")
+    if params["force"] and params["state"] != "cancelled":
+        module.fail_json(msg="force needs state: cancelled")
+    if params["wait_for_watch"] and params["state"] == "present" and (params["mode"] == "stack" or not params["wait"]):
+        module.fail_json(msg="wait_for_watch needs mode: compose and wait: true")
 
 
 def main():
@@ -379,7 +448,14 @@ def main():
             **CONNECTION_SPEC,
             **REGISTRY_SPEC,
             "name": {"type": "str", "required": True},
-            "state": {"type": "str", "choices": ["present", "absent"], "default": "present"},
+            "state": {
+                "type": "str",
+                "choices": ["present", "absent", "rolled_back", "cancelled"],
+                "default": "present",
+            },
+            "deployment": {"type": "int"},
+            "with_data": {"type": "bool", "default": False},
+            "force": {"type": "bool", "default": False},
             "mode": {"type": "str", "choices": ["stack", "compose"], "default": "stack"},
             "preview": {"type": "str"},
             "profiles": {"type": "list", "elements": "str"},
@@ -412,6 +488,7 @@ def main():
             "keep_project": {"type": "list", "elements": "str", "default": []},
             "resolve_image": {"type": "str", "choices": list(RESOLVE), "default": "changed"},
             "wait": {"type": "bool", "default": True},
+            "wait_for_watch": {"type": "bool", "default": False},
             "wait_timeout": {"type": "int", "default": 300},
             "desired": {"type": "dict"},
             "contents": {"type": "dict", "no_log": True},
@@ -426,12 +503,14 @@ def main():
         module.fail_json(msg="services needs mode: compose and state: present")
     if (module.params["pull"] or module.params["no_backup"]) and module.params["mode"] != "compose":
         module.fail_json(msg="pull and no_backup need mode: compose; a stack file has resolve_image")
+    _check_state_options(module)
     if module.params["recall"]:
         run_and_exit(module, Recall(module), lambda: None)
     if module.params["state"] == "present" and module.params["desired"] is None:
         module.fail_json(msg="swarm_stack must run through its action plugin, which reads the file on the controller")
     is_removal = module.params["preview"] is not None and module.params["state"] == "absent"
-    stack = PreviewRemoval(module) if is_removal else Stack(module)
+    kinds = {"rolled_back": Rollback, "cancelled": Cancellation}
+    stack = (PreviewRemoval if is_removal else kinds.get(module.params["state"], Stack))(module)
     run_and_exit(module, stack, stack.run)
 
 

@@ -20,11 +20,17 @@ from .deploy.deployment import Deployment
 from .deploy.desired import assemble_options
 from .deploy.outcome import Outcome
 from .deploy.progress import Status
+from .deploy.rollout.following import Follower
+from .operations.declared_rollback import declare_rollback
+from .operations.stack_cancel import cancel_release, find_cancellable
+from .operations.stack_rollback import RollbackOptions
 from .project.building import Building
 from .project.plan_text import format_origin, format_plan
 from .project.preparing import check_project_name, load_branch, load_project_with_variables, prepare_project
+from .resources.origins import identify_user
 from .resources.preview_setups import change_setup
 from .resources.previews import build_settings, read_login
+from .resources.registry_logins import LoginOptions
 from .rules.address_ranges import decode_text
 from .rules.findings import Consent
 from .rules.remedies import advise_commands
@@ -37,7 +43,7 @@ Path = str | os.PathLike[str]  # pylint: disable=unsupported-binary-operation
 
 @dataclass(frozen=True)
 class Result:
-    """A deployment that has succeeded. After a dry run, `changed` says whether a real run would change something."""
+    """A call that has succeeded. After a dry run, `changed` says whether a real run would change something."""
 
     stack: str
     changed: bool
@@ -95,6 +101,7 @@ class Cluster:
         allow_local: bool = False,
         allow_database_change: bool = False,
         with_registry_auth: bool = False,
+        wait_for_watch: bool = False,
     ) -> Result:
         """Build and deploy the Compose project in `folder` as `swarm deploy` does, and wait until it runs.
         `timeout` is in seconds. Raises ClientError."""
@@ -102,47 +109,77 @@ class Cluster:
         _check_texts(folder=_convert_path(folder), name=name, preview=preview)
         switches = {"prune": prune, "dry_run": dry_run, "allow_database_change": allow_database_change}
         switches |= {"allow_empty": allow_empty, "allow_older": allow_older, "allow_local": allow_local}
-        switches |= {"with_registry_auth": with_registry_auth}
+        switches |= {"with_registry_auth": with_registry_auth, "wait_for_watch": wait_for_watch}
         _check_options(timeout, **switches)
         _check_allow(allow)
         given = {**switches, "timeout": timeout, "allow": allow}
         start = os.path.normpath(os.path.join(find_working_folder(), folder))
         client, findings, outcome = self._manager.client, Findings(), Outcome()
         frontend = _Log(self._manager)
-        try:
-            with advise_commands(), contextlib.closing(frontend.building) as building:
-                consent = Consent.from_options(given)
-                request = _make_request(start, files, name, variables or {})
-                find_files = partial(_find_files, request, start, findings)
-                if preview:
-                    project = load_branch(client, find_files(None), preview, variables or {}, findings)
-                else:
-                    project = load_project_with_variables(lambda: client, find_files, findings)
-                desired, origin = prepare_project(client, project, building)
-                _refuse_unused(variables or {}, project.request)
-                frontend.line("\n".join([f"Stack {desired.name} on {self._manager}", *format_origin(origin)]))
-                options = assemble_options(given, desired, origin)
-                options = building.start(desired, options)
-                deployment = Deployment(client, desired, options, consent, frontend, frontend.line, outcome)
-                if dry_run:
-                    frontend.show_plan(run.plan_dry_run(deployment))
-                else:
-                    run.deploy(deployment)
-        except ValueError as error:  # of the files
-            raise ClientError(str(error)) from None
-        except ApiError as error:
-            raise ClientError(error.text) from error
-        except ClientError as error:
-            error.findings = tuple(it.to_dict() for it in outcome.findings)
-            raise
-        finally:
-            problems = [f"{route['url']}: {text}" for route in outcome.urls for text in route["problems"]]
-            warnings = tuple(dict.fromkeys([*findings.warnings, *outcome.warnings, *problems]))
-            for text in warnings:
-                log.warning("%s", text)
-        changed = bool(outcome.plan.changes) if dry_run else outcome.is_changed
-        urls = tuple(route["url"] for route in outcome.urls)
-        return Result(desired.name, changed, urls, warnings, tuple(it.to_dict() for it in outcome.findings))
+        with _report(outcome, findings), contextlib.closing(frontend.building) as building:
+            consent = Consent.from_options(given)
+            request = _make_request(start, files, name, variables or {})
+            find_files = partial(_find_files, request, start, findings)
+            if preview:
+                project = load_branch(client, find_files(None), preview, variables or {}, findings)
+            else:
+                project = load_project_with_variables(lambda: client, find_files, findings)
+            desired, origin = prepare_project(client, project, building)
+            _refuse_unused(variables or {}, project.request)
+            frontend.line("\n".join([f"Stack {desired.name} on {self._manager}", *format_origin(origin)]))
+            options = assemble_options(given, desired, origin)
+            options = building.start(desired, options)
+            deployment = Deployment(client, desired, options, consent, frontend, frontend.line, outcome)
+            if dry_run:
+                frontend.show_plan(run.plan_dry_run(deployment))
+            else:
+                run.deploy(deployment)
+        return _make_result(desired.name, bool(outcome.plan.changes) if dry_run else outcome.is_changed, outcome)
+
+    def rollback(
+        self,
+        stack: str,
+        number: int | None = None,
+        *,
+        with_data: bool = False,
+        dry_run: bool = False,
+        timeout: int = 300,
+        allow: Sequence[str] = (),
+    ) -> Result:
+        """Restore a deployment, and wait until it runs. Without `number`, undo the last deployment; a repeated call
+        goes no further back. Raises ClientError."""
+        self._require_open()
+        _check_options(timeout, with_data=with_data, dry_run=dry_run)
+        _check_allow(allow)
+        if number is not None and (isinstance(number, bool) or not isinstance(number, int) or number < 1):
+            raise ClientError("number must be a whole number above 0")
+        follower, logins = self._make_follower(stack), LoginOptions(use_docker=True, only_if_needed=True)
+        options = RollbackOptions(number, with_data, timeout, dry_run, self._manager.uses_key, logins=logins)
+        with _report(follower.outcome):
+            done = declare_rollback(follower, options, Consent.from_options({"allow": allow}))
+            if done.is_changed:
+                follower.tell("\n".join(format_plan(follower.outcome.plan)))
+        return _make_result(stack, done.is_changed, follower.outcome)
+
+    def cancel(self, stack: str, *, force: bool = False, dry_run: bool = False) -> Result:
+        """Take back the release that is running, as `swarm cancel` does. It is no error if none runs.
+        Raises ClientError."""
+        self._require_open()
+        _check_switches(force=force, dry_run=dry_run)
+        follower = self._make_follower(stack)
+        with _report(follower.outcome):
+            release = find_cancellable(follower)
+            if release is not None and not dry_run:
+                is_undone, lines = cancel_release(follower, release, identify_user(), force=force)
+                follower.outcome.warnings += [] if is_undone else lines
+        return _make_result(stack, release is not None, follower.outcome)
+
+    def _make_follower(self, stack: str) -> Follower:
+        _check_texts(stack=stack or "")
+        frontend = _Log(self._manager)
+        return Follower(
+            self._manager.client, stack, Outcome(), frontend.show_progress, frontend.line, frontend.show_wait
+        )
 
     def set_up_previews(
         self,
@@ -199,6 +236,31 @@ class Cluster:
     def _require_open(self) -> None:
         if self._is_closed:
             raise ClientError("the connection is closed", remedy="use it inside the `with` block")
+
+
+@contextlib.contextmanager
+def _report(outcome: Outcome, findings: Findings | None = None) -> Iterator[None]:
+    """Turn each failure of the block into a ClientError. Afterwards, the outcome and the logger have all warnings."""
+    try:
+        with advise_commands():
+            yield
+    except ValueError as error:  # of the files, or of `allow`
+        raise ClientError(str(error)) from None
+    except ApiError as error:
+        raise ClientError(error.text) from error
+    except ClientError as error:
+        error.findings = tuple(it.to_dict() for it in outcome.findings)
+        raise
+    finally:
+        problems = [f"{route['url']}: {text}" for route in outcome.urls for text in route["problems"]]
+        outcome.warnings[:] = dict.fromkeys([*(findings.warnings if findings else ()), *outcome.warnings, *problems])
+        for text in outcome.warnings:
+            log.warning("%s", text)
+
+
+def _make_result(stack: str, changed: bool, outcome: Outcome) -> Result:
+    urls, findings = tuple(route["url"] for route in outcome.urls), tuple(it.to_dict() for it in outcome.findings)
+    return Result(stack, changed, urls, tuple(outcome.warnings), findings)
 
 
 def _convert_path(path: object) -> object:

@@ -313,6 +313,7 @@ class Deployment(TypedDict, total=False):
     Restores: int
     Kept: bool
     Whole: bool
+    Undone: bool
     Aftermath: str
     Images: list[str]
     Source: ProjectSource

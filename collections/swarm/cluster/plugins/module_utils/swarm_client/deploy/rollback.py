@@ -23,6 +23,7 @@ from ..resources.service_values import mode_of, mode_options
 from ..resources.stack_successors import is_in_the_way
 from ..rules.findings import Finding
 from ..rules.job_labels import CRON, keep_waiting
+from ..rules.remedies import Action
 from . import progress
 from .changes import (
     INVALID,
@@ -72,8 +73,8 @@ def choose_deployment(state: State, number: int | None, *, with_data: bool = Fal
         raise ClientError(
             f"deployment {forward.number} has found that deployment {kept[-1].number} fails the check, "
             "so nothing was changed",
-            remedy=f"deploy a corrected version, or run `swarm rollback {kept[-1].number}`; "
-            "if a migration has broken that version, restore the data first, or add --with-data",
+            remedy=f"deploy a corrected version, or run {Action.ROLL_BACK_TO(str(kept[-1].number))}; "
+            f"if a migration has broken that version, restore the data first, or {Action.WITH_DATA()}",
         )
 
     def find_version(entry: Entry) -> int:

@@ -38,6 +38,18 @@ def is_whole(entries: Sequence[Entry]) -> bool:
     return entries[-1].whole if list_since_success(entries) else find_last_success(entries).aftermath != MIXED
 
 
+def find_running(entries: Sequence[Entry]) -> Entry | None:
+    """Return the entry whose version the whole stack is known to run. Changes without an entry do not count."""
+    is_repaired = False  # a later failure has gone back to the last good deployment, and not only to the mix before it
+    for entry in reversed(entries):
+        if entry.result not in UNFINISHED and not (entry.result == "removed" and entry.is_partial):
+            return entry if entry.kept and entry.aftermath != MIXED else None
+        if entry.result in UNFINISHED and not entry.undone and (entry.whole or not is_repaired):
+            return None
+        is_repaired = is_repaired or (entry.undone and entry.whole)
+    return None
+
+
 def find_forward(entries: Sequence[Entry]) -> Entry | None:
     """Return the entry that has found that the last kept deployment does not work any more."""
     good = max((it.number for it in entries if it.kept and it.aftermath != MIXED), default=0)

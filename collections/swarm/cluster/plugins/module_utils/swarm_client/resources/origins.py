@@ -87,6 +87,8 @@ class Entry(Revision):
     result: str = ""
     kept: bool = False  # a rollback can restore it
     whole: bool = False  # it has not succeeded, but has left no mix of two releases
+    undone: bool = False  # it has failed, and the stack is wholly as it was before
+    reason: str = ""  # why it has failed, or what its watch has seen
     aftermath: str = ""  # history.FORWARD, DOWN or MIXED
     images: tuple[str, ...] = ()
     backups: tuple[DeploymentBackup, ...] = ()
@@ -125,6 +127,8 @@ def parse_entry(found: Deployment) -> Entry:
         result=found.get("Result", ""),
         kept=found.get("Kept", False),
         whole=found.get("Whole", False),
+        undone=found.get("Undone", False),
+        reason=found.get("Reason", ""),
         aftermath=found.get("Aftermath", ""),
         images=tuple(found.get("Images", ())),
         backups=tuple(found.get("Backups", ())),

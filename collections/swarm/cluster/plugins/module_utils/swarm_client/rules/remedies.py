@@ -30,6 +30,9 @@ class Action(enum.Enum):
     DOCKER = "`swarm docker {}`", "`docker --context swarm {}`"
     LOAD_IMAGE = "`docker save {} | swarm docker load`", "`docker save {}`, and `docker load` on a manager"
     END_JOB = "`swarm down {}`", "swarm_service and state: absent"
+    ROLL_BACK = "`swarm rollback`", "swarm_stack with state: rolled_back"
+    ROLL_BACK_TO = "`swarm rollback {}`", "swarm_stack with state: rolled_back and deployment: {}"
+    CANCEL_RELEASE = "`swarm cancel -p {}`", "swarm_stack with state: cancelled"
     SAME_RUN = "this command", "this playbook"
     INSTALL = "`swarm init`", "site.yml"
     UPGRADE = "`swarm upgrade`", "playbooks/upgrade.yml"
@@ -59,6 +62,7 @@ class Action(enum.Enum):
     ROUTER_ADDRESS = "--router-address {}", "-e swarm_router_address={}"
     STATE_BACKUP = "add --password-file", "set swarm_backup_repository=cluster and swarm_backup_key_file"
     TRIAL = "--trial", "-e swarm_restore_trial=true"
+    WITH_DATA = "add --with-data", "set with_data"
     UNLOCK = "add --unlock-key-file", "set swarm_unlock_key"
 
     def __call__(self, *arguments: str) -> Remedy:

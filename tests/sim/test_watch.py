@@ -175,6 +175,8 @@ async def test_two_services_that_begin_to_crash_in_the_last_minute_go_back(shop)
 
 @story(visitors=True, proxy=True)
 async def test_late_errors_behind_a_proxy_go_back(shop):
+    for host in shop.cluster.hosts.values():
+        host.stop_takes = 25  # the old tasks still run when the watch begins
     await shop.deploy_twice()
     await asyncio.sleep(100)
     shop.is_failing = lambda process: process.version.number == 2 and shop.cluster.rng.random() < 0.3
@@ -192,7 +194,18 @@ async def test_a_new_leader_continues_the_count_of_errors(shop):
     shop.assert_returned("service shop_web: it began to fail requests")
 
 
-@story()
+@story(worker=True, key=True)
+async def test_a_neighbour_that_exits_when_its_work_is_done_is_no_excuse(shop):
+    await shop.deploy(web=LIMITED)
+    await shop.deploy(web=LIMITED, worker={"command": "batch", "labels": {WATCH: "off"}})
+    await shop.cluster.until(lambda: not shop.cluster.programs.select(STACK, "batch"), 60)
+    await asyncio.sleep(10)
+    shop.crash(cause=EndCause.MEMORY_LIMIT)
+    await shop.await_end()
+    shop.assert_returned("service shop_web: it ran out of memory")
+
+
+@story(managers=True, builds=True)
 async def test_a_new_leader_sees_a_kill_from_the_time_without_one(shop):
     await shop.deploy_twice(web=LIMITED)
     await asyncio.sleep(60)

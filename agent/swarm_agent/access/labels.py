@@ -82,7 +82,7 @@ RULES: dict[Place, dict[str, AccessRule]] = {
         **_free("swarm.", "task.program task.private_files deploy.owners deploy.awaited deploy.reversible"),
         **_free("swarm.deploy.", "until_success"),
         **_free("swarm.job.", "cron missed overlap manual compose"),
-        **_free("swarm.", "update.place_within update.max_down update.check rebalance"),
+        **_free("swarm.", "update.place_within update.max_down update.check update.watch rebalance"),
         **_free("swarm.publish.", "addresses ports nodes ipv6"),  # the check of the ports reads them
         **_of_routes(),
         backups.REPOSITORY: privilege(_check_backups),

@@ -18,7 +18,7 @@ from swarm_agent.manager.ends.causes import find_cause
 from swarm_agent.manager.ends.records import read_own_records
 from swarm_agent.manager.ends.words import describe_with_remedy
 from swarm_agent.manager.orchestrator.verdicts import MIN_FAILED, MIN_SHARE
-from swarm_agent.manager.predicates import evicts_tasks, is_running, mode_of
+from swarm_agent.manager.predicates import evicts_tasks, has_ended, is_live, is_running, mode_of
 from swarm_agent.manager.routes.answer_check_orders import name_watch_order
 from swarm_agent.model.errors import OutOfSequence
 from swarm_agent.model.objects import Node, Service, Task
@@ -113,8 +113,7 @@ def _begin_watch(look: Look) -> Watch:
     for service in history.services_of(view, release.stack):
         if mode_of(service.spec).is_job:
             continue
-        if all(it.facts.cause is not EndCause.FINISHED for it in read_own_records(view, service)):
-            running[service.id] = _count_running(view, service.id)
+        running[service.id] = _count_running(view, service.id)
         labels, is_changed = service.spec.labels, service.id in changed
         usual = _recall_requests(baseline, service) if HOST in labels and checks_answers(labels) else None
         if _read_seconds(service) and (is_changed or usual is not None):
@@ -182,7 +181,7 @@ def _count_crashes(view: Reader, service: Service) -> tuple[int, int]:
 
 
 def _count_running(view: Reader, service_id: str) -> int:
-    return sum(map(is_running, view.find(Task, service_id=service_id)))
+    return sum(is_live(task) and is_running(task) for task in view.find(Task, service_id=service_id))
 
 
 def _read_new_requests(look: Look, notes: _Notes, service: Service) -> Tally:
@@ -205,6 +204,9 @@ def _is_disturbed(view: Reader, state: Watch, service: Service) -> bool:
         other = view.get(Service, other_id)
         if other is None or other_id == service.id or _count_running(view, other_id) >= usual:
             continue
+        last = max(filter(has_ended, view.find(Task, service_id=other_id)), key=lambda it: it.created_at, default=None)
+        if last is not None and find_cause(last) is EndCause.FINISHED:
+            continue  # it has done its work
         # Files often omit a dependency. But two services that crash on one bad image must not excuse each other.
         if _needs(view, service, other) if other_id in changed else not _needs(view, other, service):
             return True

@@ -37,6 +37,6 @@ class Watch(Object, frozen=True):
 
     suspects: list[Suspect] = []
     versions: dict[str, int] = {}  # of each service's spec, by id
-    running: dict[str, int] = {}  # the tasks of each service that never exits by itself, by id
+    running: dict[str, int] = {}  # the tasks of each service that is no job, by id
     absent_hosts: list[str] = []  # the ids of those that were down or drained
     was_failing: bool = False  # the old version, shortly before the release

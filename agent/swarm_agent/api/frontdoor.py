@@ -88,7 +88,7 @@ class FrontDoor(SocketServer):
             await self._refuse(reader, writer, error_response(error.status, str(error)))
             return False
         query = parse_query(url.query)
-        headers = {name: head.get(name) for name in ("content-type", "x-registry-auth") if head.get(name)}
+        headers = {name: head.get(name) for name in ("content-type", "user-agent", "x-registry-auth") if head.get(name)}
         request = Request(method=head.method, path=path, query=query, headers=headers, body=body, caller=caller)
         response = await self._handle(request, asked, *found, upload)
         record = partial(audit.record, head.method, path, caller, status=status_of(response), body=body)

@@ -15,7 +15,17 @@ from msgspec import Raw
 from msgspec.structs import replace
 
 from swarm_agent.access import shared_names
-from swarm_agent.manager.control import cluster, labels, networks, nodes, notifications, routes, secrets, services
+from swarm_agent.manager.control import (
+    cluster,
+    labels,
+    networks,
+    nodes,
+    notifications,
+    routes,
+    secrets,
+    services,
+    volume_defaults,
+)
 from swarm_agent.manager.control.lookup import find
 from swarm_agent.manager.control.roots import new_ca_dependency, no_external
 from swarm_agent.manager.orchestrator.defaults import with_defaults
@@ -90,6 +100,8 @@ async def update_swarm(context: Context) -> Response:
     rotate_worker = request.strict_flag("rotateWorkerToken", detailed=False)
     rotate_manager = request.strict_flag("rotateManagerToken", detailed=False)
     rotate_unlock_key = request.strict_flag("rotateManagerUnlockKey", detailed=False)
+    if "user-agent" not in request.headers:  # Docker's clients, which replace all labels, have one
+        volume_defaults.refuse_removal(context.store.view(), spec.labels)
     # A newly required external CA must be reachable, because it will sign for the nodes.
     current = cluster.get_cluster(context.store.view())
     needed = new_ca_dependency(current, spec.ca_config, datetime.datetime.now(datetime.UTC))

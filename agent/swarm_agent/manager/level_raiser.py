@@ -10,7 +10,7 @@ from swarm_agent.model.objects import Node
 from swarm_agent.store.store import Store
 from swarm_agent.store.tx import Tx
 
-from .control import levels
+from .control import levels, volume_defaults
 from .reconcile.single_loop import SingleLoop
 
 log = logging.getLogger(__name__)
@@ -43,4 +43,5 @@ class LevelRaiser(SingleLoop):
     def _raise(self, tx: Tx) -> int:
         if all(node.status.state == "down" or self._connected(node.id) for node in tx.all(Node)):
             levels.raise_to(tx, levels.reachable(tx))
+            volume_defaults.store_default(tx)
         return levels.current(tx)

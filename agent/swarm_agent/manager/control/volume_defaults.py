@@ -9,7 +9,7 @@ stack's volume. If a user of the volume cannot follow it, only the user knows wh
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 
 from msgspec.structs import replace
 
@@ -17,7 +17,7 @@ from swarm_agent.access.ownership import Owners
 from swarm_agent.manager.predicates import mode_of, occupies_node
 from swarm_agent.model.errors import InvalidArgument, concerning
 from swarm_agent.model.levels import V0_11
-from swarm_agent.model.objects import Task
+from swarm_agent.model.objects import Cluster, Task
 from swarm_agent.model.service.extensions import follows_compose
 from swarm_agent.model.service.runs import RUN_OF, stack_in
 from swarm_agent.model.specs import ServiceSpec
@@ -36,6 +36,7 @@ from swarm_agent.model.volume.volume_labels import (
     suits_default,
 )
 from swarm_agent.model.volume.volumes import HostVolumes, Volume
+from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
 
 from . import levels
@@ -45,6 +46,21 @@ def is_default_on(view: Reader) -> bool:
     """Return whether the cluster manages volumes without being asked."""
     setting = view.cluster_labels().get(LABEL)
     return setting == MANAGED or (setting != LOCAL and levels.current(view) >= V0_11)
+
+
+def store_default(tx: Tx) -> None:
+    """Show the default in the labels of an upgraded cluster. A client of release 0.10 takes no label for LOCAL."""
+    for cluster in tx.all(Cluster):
+        if LABEL not in cluster.spec.labels and is_default_on(tx):
+            tx.update(replace(cluster, spec=replace(cluster.spec, labels={**cluster.spec.labels, LABEL: MANAGED})))
+
+
+def refuse_removal(view: Reader, labels: Mapping[str, str]) -> None:
+    """Raise InvalidArgument if the cluster's new labels lack the setting. Release 0.10 means LOCAL by that."""
+    if LABEL in view.cluster_labels() and LABEL not in labels and levels.current(view) >= V0_11:
+        cause = f"removing the label {LABEL}, as release 0.10 does, no longer turns managed volumes off"
+        remedy = f"upgrade the command swarm or the Ansible collection, or set the label to {LOCAL}"
+        raise InvalidArgument(f"{cause}; nothing was changed", remedy=remedy)
 
 
 def with_default(view: Reader, spec: ServiceSpec, old: ServiceSpec | None = None) -> ServiceSpec:

@@ -128,7 +128,7 @@ OTHERS = {
         Row("swarm.deploy.reversible", "on a service: an older image may open its data", "reference/updates"),
         Row("swarm.deploy.until_success", "on a service: its file has no `restart`", "reference/deploy"),
         Row("swarm.deploy.data", "on a job: the generations of the volumes' data at its last run", "reference/deploy"),
-        Row("swarm.deploy.holder", "on a stack's deployment lock: who holds the lock", "reference/deploy"),
+        Row("swarm.deploy.holder", "on the lock of a move from Compose: who holds the lock", "how-to/from-compose"),
         Row(
             "swarm.proof.folder", "on the container of a proof (restore test): its temporary folder", "reference/proofs"
         ),

@@ -122,16 +122,19 @@ ROWS = (
     ),
     ("*postgres* L/deploy/checks/databases.py S/cluster/placeholders.py S/project/cp*", "postgres_upgrade"),
     (
-        "*/rollback.py L/deploy/kept.py L/deploy/returning.py L/deploy/retreat.py A/manager/history.py "
-        "A/manager/leftovers.py",
+        "*rollback.py L/deploy/kept.py A/manager/releases/way_back.py A/manager/history.py A/manager/leftovers.py",
         "project_verbs merged_folders",
     ),
-    ("L/deploy/returning.py L/deploy/retreat.py", "whole_release"),
+    (
+        "A/manager/releases/* A/*/releases.py L/*/releases.py L/deploy/rollout/following.py S/project/cancel.py",
+        "killed_releases whole_release deploy_outcomes lost_manager",
+    ),
     ("L/deploy/scaling.py L/resources/history.py L/resources/logs.py L/*/stack_variables.py", "project_verbs"),
     ("L/deploy/image/* S/cluster/image.py P/modules/swarm_image.py", "images spares"),
     ("L/deploy/traffic/* L/resources/routes.py S/cluster/route.py", "router"),
     ("S/project/maintenance.py L/operations/maintenance.py L/rules/pages.py", "router router_pages"),
     ("S/cluster/ui.py", "page_gateway"),
+    ("A/webui/rollback.py A/status/deployments.py web/src/actions.tsx web/src/release.tsx", "page_releases"),
     ("S/cluster/notify.py S/cluster/losses.py L/operations/diagnosis.py", "lost_host"),
     ("S/cluster/cluster.py", "last_night one_command"),
     ("S/cluster/state.py", "one_command"),

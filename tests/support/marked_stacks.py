@@ -63,6 +63,7 @@ class MarkedStack:
     deployment: Any
     snapshot: str
     retired: str  # the id of a removed secret that a rollback could revive
+    release: str  # the id of its last one
     exec_id: str
 
     @property
@@ -83,7 +84,7 @@ class MarkedStack:
     def ids(self) -> list[str]:
         objects = (self.service, self.task, self.secret, self.config, self.volume, self.deployment)
         images = [it.rpartition(":")[2] for it in (self.image, self.content)]
-        others = [self.network["Id"], self.container, self.snapshot, self.retired, self.exec_id]
+        others = [self.network["Id"], self.container, self.snapshot, self.retired, self.release, self.exec_id]
         return [*(it["ID"] for it in objects), *others, *images]
 
     @property
@@ -147,6 +148,7 @@ def _deploy(project: RemoteProject, admin: Caller, port: int) -> MarkedStack:
         deployment=admin.get(f"{OURS}/deployments?stack={name}")[-1],
         snapshot=admin.get(f"{OURS}/volumes/{name}_data/backups")["Snapshots"][0]["ID"],
         retired=_retire_a_secret(admin, name, marks["secret"]),
+        release=admin.get(f"{OURS}/releases?stack={name}")[-1]["ID"],
         exec_id=admin.post(f"/containers/{task['ID']}/exec", {"Cmd": ["cat", "/log"], "AttachStdout": True})["Id"],
     )
 

@@ -263,7 +263,7 @@ class Site:
             router.connected = True
             router.answer_checks.order(FEED.compute(view, view.get(Node, router.node_id)))
 
-    # --- what a client does ------------------------------------------------------------------------------------------
+    # --- what a release does -----------------------------------------------------------------------------------------
 
     async def begin(self):
         """Begin an entry of the history, and wait for its baseline."""
@@ -272,7 +272,7 @@ class Site:
         await self.poll("before")
 
     async def ask(self, phase="after", round_=0):
-        return await self.site_checks.ask(self.w.store, self.entry_id, SiteQuestion(SitePhase(phase), round_))
+        return await self.site_checks.ask(self.entry_id, SiteQuestion(SitePhase(phase), round_))
 
     async def poll(self, phase="after", round_=0, is_ready=lambda: True):
         """Ask until the site has failed, or has passed while the services are ready."""

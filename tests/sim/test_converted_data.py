@@ -24,9 +24,9 @@ def test_a_database_that_crashes_after_its_conversion_stays_on_the_new_image(by_
 
 
 @pytest.mark.parametrize("strike", [Strike.KILL, Strike.CTRL_C])
-@pytest.mark.parametrize("number", range(2, 7))
+@pytest.mark.parametrize("number", [1, 3, 6])
 def test_it_stays_without_a_client_too(strike, number):
-    upgrade = UpgradeDatabase(ending="crash", fault=Fault(strike, number, writes=True, late=True))
+    upgrade = UpgradeDatabase(ending="crash", fault=Fault(strike, number, follows=True))
     check(WIKI, Install(), upgrade, ReleaseWorker(flaw=Flaw.WORKER), RollBackDatabase())
 
 

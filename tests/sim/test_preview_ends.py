@@ -5,10 +5,11 @@ from msgspec.structs import replace
 from swarm_agent.manager.control import services
 from swarm_agent.manager.previews import opening, removal, setups
 from swarm_agent.manager.previews.loop import STEP, PreviewLoop
-from swarm_agent.model.objects import Config, Service
+from swarm_agent.model.objects import Service
 from swarm_agent.model.service.depends_on import STACK
-from swarm_agent.model.specs import ConfigSpec, Limits, ResourceRequirements
+from swarm_agent.model.specs import Limits, ResourceRequirements
 from swarm_agent.model.stack.previews import Preview, PreviewRequest, PreviewSettings, PreviewSetup
+from swarm_agent.model.stack.releases import Release
 from swarm_agent.model.volume.volumes import Volume
 
 from .volume_world import simulate, spec_of
@@ -107,15 +108,14 @@ def test_the_lifetime_ignores_the_wall_clock_and_outlasts_a_leader():
     simulate(scenario)
 
 
-def test_a_running_deployment_holds_off_the_expiry_but_a_dead_one_does_not():
+def test_an_open_release_holds_off_the_expiry():
     async def scenario(world):
         await open_preview(world, 30)
         await start_loop(world)
-        await world.store.update(lambda tx: tx.create(Config(id="lock", spec=ConfigSpec(name="shop--a.deploy-lock"))))
-        for _ in range(12):
-            await world.wait(5)
-            await world.store.update(lambda tx: tx.update(tx.get(Config, "lock")))
+        await world.store.update(lambda tx: tx.create(Release(id="release", stack="shop--a")))
+        await world.wait(60)
         assert not world.view.get(Preview, "shop--a").is_removed
-        await world.until(lambda: not world.view.all(Preview) and not world.view.all(Config))
+        await world.store.update(lambda tx: tx.delete(Release, "release"))
+        await world.until(lambda: not world.view.all(Preview))
 
     simulate(scenario)

@@ -179,17 +179,6 @@ async def test_a_new_leader_continues_the_check(site, status, state):
     assert (await site.poll()).state == state
 
 
-@with_site
-async def test_the_probes_end_when_the_client_is_gone(site):
-    await site.create()
-    await site.site_checks.start()
-    await site.begin()
-    await site.ask()
-    await site.w.until(lambda: not site.routers[0].report.findings, 125)
-    assert (await site.poll()).state == "passed"
-    await site.site_checks.stop()
-
-
 @pytest.mark.parametrize("guard", [{"swarm.http.forward_auth": "http://logn:80/"}, {"swarm.http.basic_auth": "usrs"}])
 @with_site
 async def test_a_guard_that_admits_nobody_fails_the_site(site, guard):

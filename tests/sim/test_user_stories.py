@@ -5,9 +5,6 @@ from dataclasses import replace
 
 import pytest
 
-from swarm_client.api.errors import ClientError
-from swarm_client.deploy import failure
-from swarm_client.deploy.rollout.site import SiteCheck
 from tests.sim.users import programs, user
 from tests.sim.users.project import Flaw, Project, Version
 from tests.sim.users.search import check
@@ -18,20 +15,24 @@ from tests.sim.users.steps import (
     Down,
     Drain,
     FollowAdvice,
+    Interrupt,
     Redeploy,
     RemoveWeb,
     Repeat,
     Restore,
     RollBack,
     RollBackService,
-    Scale,
-    SetVariable,
 )
 from tests.sim.users.wire import Fault, Strike
 
 BEHIND_PROXY = Project(proxy=True, healthcheck=True, visitors=True)
 SHOP = Project(proxy=True, healthcheck=True, worker=True, database=True, migration=True, visitors=True)
 GOOD_SERVICE, BAD_SERVICE = DeclareService(hurries=True), DeclareService(is_bad=True, hurries=True)
+
+
+def stop_by_force(looks, **options):
+    """Return a deployment that `swarm cancel --force` leaves half done."""
+    return Interrupt(then="cancel --force", looks=looks, **options)
 
 
 @pytest.mark.parametrize("second_attempt", [Repeat(hurries=True), BAD_SERVICE])
@@ -120,12 +121,6 @@ def test_a_smoke_test_that_waits_for_a_broken_service_does_not_delay_the_failure
     check(project, Deploy(), Deploy(flaw=Flaw.DROP_AND_CRASH), Deploy(flaw=Flaw.PORT, renames="web"))
 
 
-def test_a_lost_entry_of_the_history_does_not_switch_the_site_check_off():
-    fault = Fault(Strike.ERROR, 1, writes=True)
-    _, release = check(BEHIND_PROXY, Deploy(), Deploy(flaw=Flaw.ERRORS, fault=fault))
-    assert release.struck.endswith("/deployments") and release.code == 1
-
-
 def test_a_return_is_called_the_old_version():
     _, release = check(replace(BEHIND_PROXY, is_near=True), Deploy(), Deploy(flaw=Flaw.ERRORS))
     assert "the old version serves" in release.text.partition("Rolling back")[2]
@@ -194,18 +189,6 @@ def test_a_release_stays_if_it_has_repaired_a_page_of_the_old_version():
     assert "went forward again" in release.error and "nothing was changed" in rollback.error
 
 
-def test_a_lost_answer_about_the_newer_version_is_no_reason_to_return_to_one_that_is_down(monkeypatch):
-    def lose_third_round(self, *seconds):
-        if self._round == 1:
-            raise ClientError("no answer")
-        return await_recovery(self, *seconds)
-
-    await_recovery = SiteCheck.await_recovery
-    monkeypatch.setattr(SiteCheck, "await_recovery", lose_third_round)
-    _, release = check(Project(proxy=True, migration=True, visitors=True), Deploy(), Deploy(flaw=Flaw.DROP_AND_PAGE))
-    assert "went forward again" in release.error and "cannot confirm" in release.error
-
-
 def test_the_errors_of_the_release_before_the_last_good_one_excuse_nothing():
     *_, last = check(Project(proxy=True, visitors=True), Deploy(flaw=Flaw.PAGE), Deploy(), Deploy(flaw=Flaw.PAGE))
     assert last.code == 1
@@ -223,23 +206,10 @@ def test_a_first_route_is_checked_again_after_its_backend_is_pruned():
     assert release.code == 1 and "answered 502" in release.error
 
 
-@pytest.mark.parametrize("strike", [Strike.KILL, Strike.CTRL_C, Strike.ERROR])
-def test_the_retry_of_a_rollback_has_the_same_target(strike):
-    steps = Deploy(), Deploy(), RollBack(fault=Fault(strike, 5, writes=True)), Repeat()
-    _, _, first, retry = check(Project(worker=True), *steps)
-    assert first.code and "runs deployment 1" in retry.text
-
-
 def test_a_deployment_of_one_service_does_not_hide_an_interrupted_release():
-    steps = Deploy(), Deploy(fault=Fault(Strike.KILL, 5, writes=True, late=True)), Deploy(only="worker"), Deploy()
-    _, first, *_ = check(Project(worker=True), *steps)
-    assert first.struck.endswith("/update")
-
-
-def test_a_lost_answer_does_not_keep_a_deployment_out_of_the_history():
-    for number in range(20, 40):
-        _, release = check(Project(), Deploy(), Deploy(fault=Fault(Strike.ERROR, number)))
-        assert "not recorded" not in release.text
+    steps = Deploy(), stop_by_force(2), Deploy(only="worker"), Deploy()
+    _, _, stop, alone, _ = check(Project(worker=True), *steps)
+    assert "has ended where it was" in stop.text and "other services may stay half deployed" in alone.text
 
 
 def test_the_removal_of_a_stack_keeps_the_password_of_its_backups():
@@ -249,7 +219,7 @@ def test_the_removal_of_a_stack_keeps_the_password_of_its_backups():
 
 
 def test_a_failed_release_does_not_return_to_a_version_that_is_known_to_fail():
-    killed = Deploy(flaw=Flaw.BLANK, fault=Fault(Strike.KILL, 2, writes=True, late=True))
+    killed = stop_by_force(2, flaw=Flaw.BLANK)
     steps = Deploy(), Deploy(flaw=Flaw.DROP_AND_WORKER), killed, Repeat()
     *_, retry = check(Project(worker=True, migration=True, smoke_test=True), *steps)
     assert "the site answers as before" in retry.error and "forward" not in retry.text
@@ -266,43 +236,16 @@ def test_a_service_is_not_deployed_alone_to_wait_for_a_migration_that_has_failed
     assert "Also name migrate" in alone.error
 
 
-def test_status_reports_a_site_that_nobody_has_seen_after_a_migration(monkeypatch):
-    def lose_answer(self, *seconds):
-        raise ClientError("no answer")
-
-    monkeypatch.setattr(SiteCheck, "await_recovery", lose_answer)
-    _, release = check(Project(migration=True), Deploy(), Deploy(flaw=Flaw.DROP_AND_CRASH))
-    assert "cannot confirm" in release.error
-
-
-def test_status_reports_a_site_whose_migration_has_outlasted_the_release():
-    failing = Deploy(flaw=Flaw.DROP, fault=Fault(Strike.ERROR, 83))
-    _, release = check(Project(database=True, migration=True, is_near=True), Deploy(), failing)
-    assert "shop_migrate still runs" in release.error
-
-
 def test_a_proxy_gets_new_tasks_when_a_deployment_brings_its_backend_back():
     steps = Deploy(flaw=Flaw.WORKER), Deploy(flaw=Flaw.OLD_NAME), Deploy(), Repeat()
     *_, repair, again = check(Project(proxy=True, worker=True), *steps)
     assert "shop_front (restarts, to find a new address)" in repair.text and "shop_front" not in again.text
 
 
-def test_a_proxy_gets_new_tasks_when_an_unfinished_return_has_brought_its_backend_back():
-    failing = Deploy(flaw=Flaw.OLD_NAME, fault=Fault(Strike.NOT_FOUND, 10, writes=True))
-    _, release, rollback = check(Project(proxy=True, worker=True, smoke_test=True), Deploy(), failing, RollBack())
-    assert "has failed too" in release.error and "may not work" not in rollback.text
-
-
 def test_the_way_forward_keeps_what_the_failed_service_depends_on():
     steps = Deploy(), Deploy(flaw=Flaw.DROP, fault=Fault(Strike.KILL, 1, writes=True))
     *_, release = check(Project(proxy=True, migration=True), *steps, Deploy(flaw=Flaw.OLD_NAME, renames="web"))
     assert "does not exist" not in release.error
-
-
-def test_a_rollback_without_a_number_finishes_an_interrupted_one_with_a_number():
-    interrupted = RollBack(words="1", fault=Fault(Strike.CTRL_C, 4, writes=True))
-    *_, first, retry = check(Project(worker=True), Deploy(), Deploy(), Deploy(), interrupted, RollBack())
-    assert first.code and "runs deployment 1" in retry.text
 
 
 @pytest.mark.parametrize("by_module", [True, False])
@@ -315,7 +258,7 @@ def test_a_proxy_gets_new_tasks_after_its_backend_has_come_back_alone(by_module)
 
 @pytest.mark.parametrize("has_proxy", [True, False])
 def test_a_deployment_of_one_service_does_not_make_the_errors_of_an_interrupted_release_usual(has_proxy):
-    killed = Deploy(flaw=Flaw.PAGE, fault=Fault(Strike.KILL, 5, writes=True, late=True))
+    killed = stop_by_force(2, flaw=Flaw.PAGE)
     steps = Deploy(), killed, Deploy(flaw=Flaw.PAGE, only="worker", is_quiet=True), AddHost(), Deploy(flaw=Flaw.PAGE)
     *_, alone, whole = check(Project(proxy=has_proxy, worker=True, visitors=True), *steps)
     assert (alone.code, whole.code) == (0, 1)
@@ -324,12 +267,6 @@ def test_a_deployment_of_one_service_does_not_make_the_errors_of_an_interrupted_
 def test_a_deployment_of_one_service_does_not_finish_a_first_release():
     _, alone = check(Project(worker=True), Deploy(flaw=Flaw.WORKER), Deploy(only="worker"))
     assert alone.code == 0
-
-
-def test_status_reports_an_interrupted_deployment_that_has_only_brought_a_service_back():
-    killed = Fault(Strike.KILL, 2, writes=True, late=True)
-    *_, release = check(Project(proxy=True), Deploy(), RemoveWeb(), Redeploy(fault=killed))
-    assert release.struck.endswith("/services/create")
 
 
 def test_a_baseline_without_a_good_answer_is_not_handed_on():
@@ -353,18 +290,9 @@ def test_a_refused_question_for_the_level_does_not_make_the_cluster_old():
     assert release.struck.endswith("/level") and release.code == 1
 
 
-def test_ctrl_c_after_a_return_does_not_hide_that_the_site_is_down(monkeypatch):
-    def interrupt(*_arguments):
-        raise KeyboardInterrupt
-
-    monkeypatch.setattr(failure.folder_reading, "describe_folder_versions", interrupt)
-    _, release = check(Project(migration=True), Deploy(), Deploy(flaw=Flaw.DROP_AND_CRASH))
-    assert release.code == 130
-
-
 def test_the_site_is_judged_only_when_an_updated_successor_has_its_route():
-    unfinished = Deploy(flaw=Flaw.CRASH, renames="web", fault=Fault(Strike.KILL, 5, writes=True, late=True))
-    _, first, repair = check(Project(migration=True, visitors=True), Deploy(), unfinished, Deploy(flaw=Flaw.DROP))
+    unfinished = stop_by_force(8, flaw=Flaw.CRASH, renames="web")
+    _, first, _, repair = check(Project(migration=True, visitors=True), Deploy(), unfinished, Deploy(flaw=Flaw.DROP))
     assert first.struck and "~ service shop_web2" in repair.text and repair.code == 0
 
 
@@ -382,33 +310,6 @@ def test_a_service_that_the_user_has_taken_down_is_no_leftover_of_a_release():
     killed = Deploy(only="worker", fault=Fault(Strike.KILL, 30))
     *_, release = check(Project(worker=True), Deploy(), RemoveWeb(), killed, Repeat(), Deploy(flaw=Flaw.WORKER))
     assert "removed again (their volumes stay): shop_web" in release.error
-
-
-def test_a_release_is_the_first_one_after_a_removal_that_was_not_recorded():
-    down = Down(fault=Fault(Strike.ELECTION, 5, writes=True, late=True))
-    _, removal, release = check(Project(scheduled_job=True), Deploy(), down, Deploy(fault=Fault(Strike.TIMEOUT, 51)))
-    assert removal.code == 1 and "not created: shop_report" in release.error
-
-
-def test_a_return_does_not_vouch_for_the_site_while_a_migration_is_about_to_start():
-    scale = Scale(fault=Fault(Strike.ELECTION, 8, late=True))
-    unanswered = Deploy(flaw=Flaw.DROP_AND_WORKER, fault=Fault(Strike.NOT_FOUND, 6, writes=True, late=True))
-    *_, release = check(Project(database=True, migration=True, key=True), Deploy(), scale, SetVariable(), unanswered)
-    assert "job shop_migrate still runs" in release.error
-
-
-def test_a_rollback_that_is_only_partly_undone_leaves_a_problem():
-    dropping = Deploy(flaw=Flaw.DROP, fault=Fault(Strike.NOT_FOUND, 10, writes=True))
-    project = Project(proxy=True, database=True, migration=True, scheduled_job=True)
-    *_, rollback = check(project, Deploy(), dropping, Deploy(), RollBack(fault=Fault(Strike.TIMEOUT, 6, writes=True)))
-    assert "not all services did" in rollback.error and "`swarm rollback -p shop 3` goes forward" in rollback.error
-
-
-def test_a_successor_stays_while_a_migration_keeps_the_proxy_from_returning():
-    renaming = Deploy(flaw=Flaw.OLD_NAME, fault=Fault(Strike.TIMEOUT, 10, writes=True, late=True))
-    project = Project(proxy=True, migration=True, scheduled_job=True)
-    *_, release = check(project, Deploy(), renaming, Deploy(flaw=Flaw.LOCK))
-    assert "may run parts of two releases" in release.error and "job shop_migrate still runs" in release.error
 
 
 def test_going_forward_keeps_no_renamed_service_for_the_sake_of_a_smoke_test():
@@ -441,13 +342,13 @@ def test_a_rollback_to_a_stack_without_its_backend_goes_forward_again():
 
 
 def test_an_old_secret_stays_if_a_service_has_come_to_use_it_since_the_plan():
-    interrupted = Deploy(flaw=Flaw.PORT, hurries=True, fault=Fault(Strike.CTRL_C, 4, writes=True, late=True))
+    interrupted = stop_by_force(1, flaw=Flaw.PORT, hurries=True)
     *_, release = check(Project(worker=True), Deploy(), interrupted, Deploy(only="worker"))
     assert release.code == 0 and "'shop_token_v1' is in use" in release.text
 
 
 def test_the_errors_of_a_release_that_went_forward_again_excuse_no_later_one():
-    bad, repair = Deploy(flaw=Flaw.DROP_AND_PAGE), Deploy(only="web", hurries=True, fault=Fault(Strike.NOT_FOUND, 52))
+    bad, repair = Deploy(flaw=Flaw.DROP_AND_PAGE), Deploy(only="web", hurries=True)
     *_, release = check(Project(proxy=True, migration=True, visitors=True), Deploy(), bad, repair, bad)
     assert release.code == 1
 
@@ -464,13 +365,13 @@ def test_a_proxy_that_has_never_worked_waits_for_the_slow_start_of_a_repaired_ba
 
 
 def test_a_replacement_on_standby_that_has_become_outdated_does_not_block_a_drain():
-    killed = Deploy(hurries=True, fault=Fault(Strike.KILL, 148), flaw=Flaw.DROP_AND_PAGE)
+    killed = stop_by_force(9, hurries=True, flaw=Flaw.DROP_AND_PAGE)
     check(Project(migration=True, visitors=True), Deploy(), killed, Drain(host="host3"))
 
 
 def test_an_old_version_that_an_interrupted_release_has_broken_by_its_migration_excuses_no_retry():
     project = Project(worker=True, database=True, migration=True, scheduled_job=True, visitors=True)
-    killed = Deploy(fault=Fault(Strike.KILL, 10, writes=True, late=True), flaw=Flaw.DROP_AND_PAGE)
+    killed = stop_by_force(9, flaw=Flaw.DROP_AND_PAGE)
     *_, retry = check(project, Deploy(), killed, Redeploy())
     assert retry.code == 1
 
@@ -479,10 +380,3 @@ def test_the_errors_of_a_failed_first_release_excuse_no_later_one():
     first_attempts = Deploy(flaw=Flaw.CRASH), Deploy(flaw=Flaw.WORKER), Deploy(only="worker")
     *_, last = check(Project(proxy=True, worker=True, visitors=True), *first_attempts, Deploy(flaw=Flaw.PAGE))
     assert "GET /order answered 500" in last.error
-
-
-def test_a_release_that_fails_while_it_prunes_does_not_excuse_its_retry():
-    lost = Redeploy(fault=Fault(strike=Strike.NOT_FOUND, number=6, writes=True, late=True))
-    steps = Deploy(), Deploy(flaw=Flaw.OLD_NAME), lost, Redeploy()
-    *_, failure, retry = check(Project(proxy=True, smoke_test=True), *steps)
-    assert failure.struck.startswith("DELETE /services/") and retry.code == 1

@@ -27,6 +27,7 @@ from msgspec.structs import replace
 
 from swarm_agent.api.calls import handle
 from swarm_agent.api.message import Request
+from swarm_agent.manager import history
 from swarm_agent.manager.control import levels
 from swarm_agent.manager.control.cluster import complete_spec
 from swarm_agent.manager.counts import Counts
@@ -39,6 +40,7 @@ from swarm_agent.model.levels import CURRENT
 from swarm_agent.model.objects import ManagerStatus, Node, Service, Task
 from swarm_agent.model.service.depends_on import STACK
 from swarm_agent.model.specs import DispatcherConfig, NodeSpec, SwarmSpec
+from swarm_agent.model.stack.releases import Release
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import SECOND, rfc3339
 from swarm_agent.raft.driver import RaftNode
@@ -228,32 +230,34 @@ class World:
         number, own = self.done["deployments"], {STACK: stack}
         if "--" not in stack:
             await self.call("POST", f"{AGENT}/variables/{stack}", {"Set": {"TAG": {"Data": str(number)}}})
-        lock = await self.call("POST", "/configs/create", {"Name": f"{stack}.deploy-lock", "Data": "eA=="})
-        entry = await self.call("POST", f"{AGENT}/deployments", {"Stack": stack, "Commit": _digest(str(number))[:40]})
-        present = {it["Spec"]["Name"]: it for it in await self._list("services", stack)}
-        if not present:
+        if not await self._list("services", stack):
             await self._create_database(stack, backups)
-        mounted, outdated = {}, []
+        mounted, steps = {}, []
         for kind in ("Config", "Secret"):
-            path, name = f"{kind.lower()}s", f"{stack}_settings_v{number}"
-            outdated += [f"/{path}/{it['ID']}" for it in await self._list(path, stack) if "_v" in it["Spec"]["Name"]]
+            name, step = f"{stack}_settings_v{number}", {"Kind": kind.lower()}
+            outdated = [it for it in await self._list(f"{kind.lower()}s", stack) if "_v" in it["Spec"]["Name"]]
+            steps += [step | {"Action": "remove", "Target": it["ID"]} for it in outdated]
             data = base64.b64encode(self.rng.randbytes(1000)).decode()
-            made = await self.call("POST", f"/{path}/create", {"Name": name, "Labels": own, "Data": data})
-            file = {"Name": f"/{path}", "UID": "0", "GID": "0", "Mode": 0o444}
-            mounted[f"{kind}s"] = [{f"{kind}ID": made["ID"], f"{kind}Name": name, "File": file}]
+            steps.append(step | {"Action": "create", kind: {"Name": name, "Labels": own, "Data": data}})
+            file = {"Name": f"/{kind.lower()}s", "UID": "0", "GID": "0", "Mode": 0o444}
+            mounted[f"{kind}s"] = [{f"{kind}Name": name, "File": file}]
         route = {"swarm.http.host": host, "swarm.http.port": "80", f"swarm.http.header.{ROBOTS[0]}": ROBOTS[1]}
         env = [f"SETTING_{it}=a value of some length" for it in range(20)]
         web = _make_spec(
             stack, "web", route, 1 if "--" in stack else 2, Image=f"{stack}-web:{number}", Env=env, **mounted
         )
-        if old := present.get(web["Name"]):
-            await self.call("POST", f"/services/{old['ID']}/update", web, version=str(old["Version"]["Index"]))
-        else:
-            await self.call("POST", "/services/create", web)
-        await until(lambda: self._is_deployed(web["Name"]), 300, 1, describe=self._describe_tasks)
-        await self.call("POST", f"{AGENT}/deployments/{entry['ID']}/end", {"Result": "succeeded"})
-        for path in (*outdated, f"/configs/{lock['ID']}"):
-            await self.call("DELETE", path)
+        steps.append({"Action": "declare", "Kind": "service", "Name": web["Name"], "Service": web})
+        submission = {
+            "ID": f"{number:016}",
+            "Stack": stack,
+            "Purpose": "stack-file",
+            "Entry": {"Commit": _digest(str(number))[:40]},
+            "SeenEntry": max((it.number for it in history.of_stack(self.store.view(), stack)), default=0),
+            "SeenServices": {it["ID"]: it["Version"]["Index"] for it in await self._list("services", stack)},
+        }
+        await self.call("POST", f"{AGENT}/releases", submission | {"Steps": steps, "Total": len(steps)})
+        await until(lambda: not self.store.view().find(Release, open=stack), 300, 1, describe=self._describe_tasks)
+        assert self._is_deployed(web["Name"]) and history.of_stack(self.store.view(), stack)[-1].kept
 
     async def _create_database(self, stack: str, backups: bool) -> None:
         own, labels = {STACK: stack}, {"swarm.volumes": "managed"}

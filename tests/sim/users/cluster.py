@@ -78,6 +78,7 @@ class Cluster(volume_world.World):
         self.on_step = self.site.follow_tasks
         self.doors, self.key_doors, self.leader = {}, {}, "host1"
         self.writes_left = 0  # entries of the log after which the leader dies; 0 for never
+        self.deaths = 0  # of that kind
         self._engines, self._elections = Engines(self), asyncio.Lock()
         patch.setattr(EngineHttp, "open", lambda *call, **options: self._engines.open(*call, **options))
         patch.setattr(release_loop, "ask_in_thread", lambda inquiry, client: run_blocking(partial(inquiry, client)))
@@ -113,6 +114,7 @@ class Cluster(volume_world.World):
     def _count_write(self, _changes):
         self.writes_left -= 1
         if self.writes_left == 0:
+            self.deaths += 1
             self.store.proposer.refusal = LeadershipLost()
             self.spawn(self.elect())
         self.step()
@@ -157,6 +159,10 @@ class Cluster(volume_world.World):
             self.store.proposer.refusal = None
             self.leader = self.rng.choice([name for name in self.doors if self.hosts[name].powered])
             await self.lead()
+
+    async def await_leader(self):
+        async with self._elections:
+            pass
 
     def may_lose(self, name):
         """Return whether the managers keep their quorum without this host."""

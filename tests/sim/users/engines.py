@@ -40,7 +40,11 @@ class Engines:
     async def open(self, client, method, path, query=None, *_body, **_options):
         """Stand in for `EngineHttp.open`. A client has its host's name, or one that ends with the node's id."""
         node_id = client.socket.rpartition(" ")[2]
-        host = self._world.by_id(node_id) if "node " in client.socket else self._world.hosts[client.socket]
+        host = (
+            self._world.by_id(node_id)
+            if "node " in client.socket
+            else self._world.hosts[client.socket.replace("engine", self._world.leader)]
+        )
         if not host.powered:
             raise EngineGone(f"{host.name} does not answer")
         yield self.answer(host, path, query or {}, method)

@@ -62,8 +62,8 @@ def judge_client(result, release):
         and "/releases" in result.struck
         and not result.struck.endswith("/seen")
     )
-    lost_host = result.struck if result.has_lost_host else ""
-    return replace(result, code=code, text=text, struck=lost_host, is_of_cluster=True, is_cut_short=is_cut_short)
+    excuse = result.struck if result.has_lost_host or result.is_cancelled else ""
+    return replace(result, code=code, text=text, struck=excuse, is_of_cluster=True, is_cut_short=is_cut_short)
 
 
 @dataclass(frozen=True)
@@ -146,13 +146,16 @@ class StackRules:
         self._is_first_open = False  # a first release of all services has failed, and none has succeeded since
         self._unjudged = {}  # what a release could not take back, and no deployment of some services has replaced
 
+    def list_good_versions(self):
+        return list(self._good.values())[-1:]
+
     def judge_any(self, act, may_wait):
         self._has_returned = False
         require(act.after.others == act.before.others, 8, "another stack has changed")
         if act.before.has_all_hosts and not act.result.has_lost_host:  # a job of a lost host starts again elsewhere
             require(len(set(act.migrations)) == len(act.migrations), 10, "a migration has run twice")
         left = act.new_entry and act.new_entry.result in ("running", "interrupted")
-        require(not left or "--force" in act.result.line, 10, "a release was left half done")
+        require(not left or act.result.is_cancelled, 10, "a release was left half done")
         if act.is_undisturbed and not has_stuck_migration(act.after) and not may_wait:
             require(not TIMED_OUT.search(act.result.error), 7, "a command waited until its timeout")
 
@@ -185,6 +188,8 @@ class StackRules:
             # The cluster starts no new version of a service while the migration that it needs has failed or is gone.
             is_possible = is_possible and (is_whole or not LACKS_MIGRATION.search(result.error))
             require(not (version.is_good and is_possible), 6, "a good release has failed")
+            self._judge_failure(act, wanted, version)
+        elif result.is_cancelled and act.before.has_all_hosts and act.new_entry.result != "interrupted":
             self._judge_failure(act, wanted, version)
         if act.is_undisturbed and has_stuck_migration(after) and not result.is_of_cluster:
             self._require_migration_named(result.error, "the error")

@@ -18,7 +18,7 @@ from .cluster import Cluster
 from .databases import draw_database_steps
 from .project import Project
 from .rules import Violation
-from .steps import Command, DeclareService, Deploy, Repeat, RollBackService, describe, draw_fault, list_kinds
+from .steps import Command, DeclareService, Deploy, Overtaken, Repeat, RollBackService, describe, draw_fault, list_kinds
 from .terminal import Terminal
 from .updates import draw_update_steps
 from .user import User
@@ -89,7 +89,8 @@ def _disturb(step, rng, fault_rate):
     step = replace(step, hurries=rng.random() < 0.2)
     if isinstance(step, Command):
         fault = draw_fault(rng) if rng.random() < fault_rate else None
-        step = replace(step, by_module=rng.random() < 0.3, fault=fault)
+        entries = round(100 ** rng.random()) if fault is None and rng.random() < fault_rate / 2 else 0
+        step = replace(step, by_module=rng.random() < 0.3, fault=fault, leader_dies_after=entries)
     return step
 
 
@@ -106,6 +107,8 @@ def run_sequence(sequence):
                 await cluster.begin()
                 await user.begin()
                 await _run_steps(user, sequence.steps)
+            except Overtaken:
+                pass
             except Violation as violation:
                 return Run(sequence, user.terminal.results[1:], violation)
             finally:

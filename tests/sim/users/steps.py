@@ -10,6 +10,7 @@ from dataclasses import dataclass, fields, replace
 from swarm_agent.manager.orchestrator.answer_checks import is_being_checked
 from swarm_agent.model.objects import Service
 from swarm_agent.model.stack.previews import Preview as StoredPreview
+from swarm_agent.model.stack.releases import Release
 from swarm_agent.model.stack.variables import Variable
 from swarm_client.resources.stack_variables import encode_option
 
@@ -51,10 +52,12 @@ class Command(Step):
 
     by_module: bool = False
     fault: Fault | None = None
+    leader_dies_after: int = 0  # entries of the log, from the start of the command
 
     async def run(self, user):
         self.prepare(user)
-        user.repeat = self
+        user.repeat = replace(self, leader_dies_after=0)
+        user.cluster.writes_left = self.leader_dies_after
         await self.execute(user)
 
     def prepare(self, user):
@@ -71,9 +74,9 @@ class Command(Step):
 
 
 def draw_fault(rng):
-    writes = rng.random() < 0.25
-    number = rng.randint(1, 2) if writes else rng.randint(1, 70)
-    return Fault(rng.choice(list(Strike)), number, writes, late=rng.random() < 0.5)
+    kind = rng.choice(["all", "writes", "follows", "follows"])
+    number = {"all": rng.randint(1, 50), "writes": rng.randint(1, 2), "follows": round(40 ** rng.random())}[kind]
+    return Fault(rng.choice(list(Strike)), number, kind == "writes", rng.random() < 0.5, kind == "follows")
 
 
 @step
@@ -99,7 +102,7 @@ class Deploy(Command):
         if self.renames:
             user.names[self.renames] = f"{self.renames}{user.count()}"
         user.commit(Flaw.NONE if self.only and self.flaw is Flaw.OLD_NAME else self.flaw)
-        user.repeat_deploy = replace(self, fault=None, by_module=False, only="")
+        user.repeat_deploy = replace(self, fault=None, leader_dies_after=0, by_module=False, only="")
 
     async def execute(self, user):
         wanted, options = user.list_wanted(), {"prune": True}
@@ -109,9 +112,13 @@ class Deploy(Command):
             line = f"deploy --timeout {TIMEOUT} --no-deps {name}"
         options |= {"name": STACK, "mode": "compose", "file": "compose.yaml", "wait_timeout": TIMEOUT}
         user.cluster.site.is_quiet = self.is_quiet and "prune" not in options
-        act = await user.act(self.choose(user, line, "swarm_stack", **options), may_wait=self._looks_slow(user, wanted))
+        act = await user.act(self.type(user, line, options), may_wait=self._looks_slow(user, wanted))
         user.cluster.site.is_quiet = False
         user.rules.judge_deploy(act, wanted, user.version, is_whole="prune" in options)
+
+    async def type(self, user, line, options):
+        """Run the command, and return the result that counts for the release."""
+        return await self.choose(user, line, "swarm_stack", **options)
 
     @staticmethod
     def _looks_slow(user, wanted):
@@ -134,6 +141,45 @@ class Deploy(Command):
         is_unclear = user.project.proxy and (has_new_proxy or not user.project.healthcheck)
         web = find_web(declared | wanted)
         return is_unclear and (web is None or Flaw.PORT in user.version.flaws | web.version.flaws)
+
+
+@step
+class Interrupt(Deploy):
+    """Press Ctrl-C after some looks at the release, and at once type `then`: the same command, or another one."""
+
+    WEIGHT = 4
+    then: str = ""
+    looks: int = 1
+
+    @classmethod
+    def draw(cls, rng):
+        then = rng.choice(["", "", "cancel", "cancel", "rollback --yes"])
+        return cls(flaw=Deploy.draw(rng).flaw, then=then, looks=round(25 ** rng.random()))
+
+    def prepare(self, user):
+        super().prepare(user)
+        user.repeat = user.repeat_deploy = Deploy(flaw=self.flaw, renames=self.renames)
+
+    async def type(self, user, line, options):
+        before = look(user.cluster)
+        first = await user.terminal.type(line, Fault(Strike.CTRL_C, self.looks, follows=True))
+        await asyncio.sleep(0.1)
+        if not (running := user.cluster.view.find(Release, open=STACK)) or not first.struck:
+            return first
+        second = await user.terminal.type(self.then or line)
+        release = user.cluster.view.get(Release, running[0].id)
+        is_late = "Following" not in second.text and "Cancelling" not in second.text
+        if is_late or len(look(user.cluster).entries) > release.number:  # the release had ended by then
+            raise Overtaken
+        if not self.then:
+            return second
+        if second.code == 0 and "--force" not in self.then and before.declared in user.rules.list_good_versions():
+            require(look(user.cluster).declared == before.declared, 1, "exit code 0, but the release is not undone")
+        return replace(first, is_cancelled=release.result != "succeeded")
+
+
+class Overtaken(Exception):
+    """A step has become two releases, which no rule follows. Its sequence ends there."""
 
 
 @step

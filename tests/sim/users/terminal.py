@@ -52,6 +52,8 @@ class Result:
     is_of_cluster: bool = False  # the client has not seen the result, so this is what the release says
     is_cut_short: bool = False  # the client has ended while it followed its release
     has_lost_host: bool = False
+    is_cancelled: bool = False
+    entries: int = 0  # that the log has gained until the end of its release
 
     @property
     def error(self):

@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+from dataclasses import replace
 
 from swarm_agent.manager.predicates import ACTIVE, update_state
 from swarm_agent.manager.releases import records
@@ -66,16 +67,22 @@ class User:
         cluster = self.cluster
         before, failures = look(cluster, stack), len(cluster.site.failures)
         earlier, started = {it.id for it in cluster.view.all(Release)}, len(cluster.programs.started)
+        deaths, first_entry = cluster.deaths, cluster.store.index
         running = asyncio.ensure_future(command)
         await asyncio.wait([running], timeout=LONGEST_COMMAND)
         require(running.done(), 7, "a command does not end")
         await self.await_releases(stack)
+        result, cluster.writes_left = running.result(), 0
+        if cluster.deaths > deaths:
+            result = replace(result, struck=result.struck or "the leader")
+            await cluster.await_leader()
         if running.result().has_lost_host:
             self.rules.note_outage()
         seconds = {visit.time // SECOND for visit in cluster.site.failures[failures:] if visit.path in before.pages}
         releases = [it for it in records.of_stack(cluster.view, stack) if it.id not in earlier]
-        result = judge_client(running.result(), releases[-1] if releases else None)
+        result = judge_client(result, releases[-1] if releases else None)
         migrations = [it.version for it in cluster.programs.started[started:] if it.program == "migrate"]
+        self.terminal.results[-1] = replace(self.terminal.results[-1], entries=cluster.store.index - first_entry)
         act = Act(before, result, look(cluster, stack), len(seconds), migrations)
         self.advice = list_advice(running.result().error)
         self.rules.judge_any(act, may_wait)
@@ -119,5 +126,9 @@ class User:
     def _select_problems(text):
         """Only a problem of the stack's release, services or route counts as a warning about them."""
         own = (f"stack {STACK}", f"{STACK}.test")
-        problems = (it for it in json.loads(text)["Problems"] if it["kind"] in ("cluster", "service", "route"))
+        problems = (
+            it
+            for it in json.loads(text[text.index("{") :])["Problems"]
+            if it["kind"] in ("cluster", "service", "route")
+        )
         return [it for it in problems if it["name"] in own or it["name"].startswith(f"{STACK}_")]

@@ -42,6 +42,7 @@ class Fault:
     number: int
     writes: bool = False
     late: bool = False
+    follows: bool = False  # only the requests that follow a release count
 
 
 class Killed(SystemExit):
@@ -89,7 +90,7 @@ class Wire:
     def _choose_fault(self, method, target):
         fault, path = self._fault, target.partition("?")[0]
         is_poll = method == "GET" or path.endswith("/validate")
-        if fault is None or (fault.writes and is_poll):
+        if fault is None or (fault.writes and is_poll) or (fault.follows and "?after=" not in target):
             return None
         self._count += 1
         if self._count != fault.number:

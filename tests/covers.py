@@ -158,7 +158,7 @@ ROWS = (
         "forgotten_containers store_switch",
     ),
     ("A/system/shutdown.py A/daemon.py P/*/engine_changes.py P/*/own_files.py P/*/agent_units.py", "shutdown"),
-    ("L/transport/manager.py L/*/failover.py L/deploy/*/takeover.py", "lost_manager"),
+    ("L/transport/manager.py L/*/failover.py", "lost_manager"),
     ("L/transport/* L/memory_files.py P/inventory/*", "ssh_ways"),
     ("A/dataplane/ssh_ports.py A/network/plan/held_ports.py P/module_utils/joining_ports.py", "joining_ports"),
     ("S/hosts/* L/*/clusters.py", "one_command"),

@@ -173,9 +173,23 @@ async def test_the_module_waits_for_the_watch(user):
 
 
 @story()
+async def test_a_stack_file_rolls_back_once_also_without_waiting(user):
+    for image in ("nginx:1", "curl:1"):
+        user.terminal.write("stack.yaml", {"services": {"db": {"image": image, "command": "db"}}})
+        assert (await user.terminal.play("swarm_stack", name=STACK, file="stack.yaml")).code == 0
+    assert (await play(state="rolled_back", wait=False))["changed"]
+    assert user.cluster.view.find(Release, open=STACK)
+    await play(state="rolled_back")
+    assert not (await play(state="rolled_back"))["changed"] and count_entries(user) == 3
+    assert look(user.cluster).declared["db"].image.startswith("nginx:1")
+
+
+@story()
 async def test_options_of_another_state_are_refused(user):
     assert "need state: rolled_back" in (await play(state="absent", deployment=1))["msg"]
     assert "needs state: cancelled" in (await play(state="rolled_back", force=True))["msg"]
+    unset = await user.terminal.play("swarm_stack", name=STACK, state="rolled_back", deployment=None)
+    assert "deployment is empty" in unset.error
     user.commit(Flaw.NONE)
     refused = await user.terminal.play("swarm_stack", **FILES, wait=False, wait_for_watch=True)
     assert "wait_for_watch needs" in refused.error

@@ -123,7 +123,7 @@ class ActionModule(Declaring):
         """Return the task's options plus the parsed compose files."""
         options = super().options(task_vars)
         compose = options.pop("compose", None)
-        for key in (it for it in ("name", "preview") if it in options and options[it] in (None, "")):
+        for key in (it for it in ("name", "preview", "deployment") if it in options and options[it] in (None, "")):
             raise AnsibleActionFail(f"{key} is empty; check the variable that should give it")
         if options.get("state") in ("rolled_back", "cancelled"):
             return {**options, "origin": {"User": identify_user()}}

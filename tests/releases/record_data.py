@@ -137,6 +137,30 @@ def call(manager, method, path, body=None):
     return status < 300
 
 
+def record_stack(manager, stack, **entry):
+    """Give a stack without a history an entry. From 0.11 on, only a release does that."""
+    if not call(manager, "POST", "deployments", {"Stack": stack, **entry}) and submit_release(
+        manager, stack, Entry=entry
+    ):
+        eventually(lambda: api(manager, f"swarm-agent/v1/releases?stack={stack}")[-1]["Result"])
+
+
+def submit_release(manager, stack, **fields):
+    """Return whether the agent has the call, as it does from 0.11 on."""
+    own = [it for it in api(manager, "services") if it["Spec"]["Name"].startswith(f"{stack}_")]
+    seen = {it["ID"]: it["Version"]["Index"] for it in own}
+    return call(manager, "POST", "releases", {"ID": f"{stack:0<24}", "Stack": stack, "SeenServices": seen, **fields})
+
+
+def add_open_release(manager):
+    """A release that waits for a service without a host, so that its step is stored."""
+    labels = {"com.docker.stack.namespace": "stuck"}
+    template = {"ContainerSpec": {"Image": "alpine"}, "Placement": {"Constraints": ["node.labels.zone==none"]}}
+    spec = {"Name": "stuck_web", "Labels": labels, "TaskTemplate": template}
+    step = {"Action": "declare", "Kind": "service", "Name": "stuck_web", "Service": spec}
+    submit_release(manager, "stuck", Entry={}, Terms={"Timeout": 86400}, Steps=[step], Total=1)
+
+
 def add_history(manager):
     """A stack that is gone, with a kept deployment and a retired secret. Releases before 0.6 record nothing."""
     manager.docker("secret create gone_key -", stdin="old")
@@ -144,7 +168,7 @@ def add_history(manager):
         "service create -d --name gone_web -l com.docker.stack.namespace=gone --secret gone_key --replicas 0 alpine"
     )
     inputs = {"Checkouts": ["recorder"], "Files": {"compose.yaml": "project"}, "Sources": {"PASSWORD": "cluster"}}
-    call(manager, "POST", "deployments", {"Stack": "gone", "Inputs": inputs})
+    record_stack(manager, "gone", Inputs=inputs)
     manager.docker("service rm gone_web")
     manager.docker("secret rm gone_key")
 
@@ -196,7 +220,7 @@ def add_variable_expiry(manager):
     """A stack that has left only a variable. Releases before 0.9 keep it for ever."""
     manager.docker("service create -d --name left_web -l com.docker.stack.namespace=left --replicas 0 alpine")
     call(manager, "POST", "variables/left", {"Set": {"TOKEN": {"Data": "old"}}})
-    call(manager, "POST", "deployments", {"Stack": "left"})
+    record_stack(manager, "left")
     manager.docker("service rm left_web")
     call(manager, "DELETE", "deployments?stack=left")
 
@@ -307,6 +331,7 @@ def record(commit, lab):
         add_state_backup(manager)
         add_proof(manager)
         add_offsite_copy(manager, stack)
+        add_open_release(manager)
         await_usage(manager)
         key = manager.docker("swarm unlock-key -q").out
         shown = eventually(lambda: backup(manager), timeout=120)

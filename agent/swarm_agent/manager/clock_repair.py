@@ -28,6 +28,7 @@ from swarm_agent.model.objects import Cluster, Node, Service, Task
 from swarm_agent.model.routing.certificates import Certificate
 from swarm_agent.model.service.ends import EndRecord
 from swarm_agent.model.service.extensions import schedule
+from swarm_agent.model.stack.releases import Release, ReleaseStep
 from swarm_agent.model.times import SECOND, parse_rfc3339, rfc3339
 from swarm_agent.model.volume.volumes import Volume
 from swarm_agent.store.store import Store
@@ -56,6 +57,8 @@ PAST: dict[type[Any], tuple[str, ...]] = {
         "offsite.behind_since", "former_keep.lowered_at",
     ),
     EndRecord: ("started_at", "first_at", "ended_at"),
+    Release: ("created_at", "updated_at"),
+    ReleaseStep: ("created_at",),
     Offsite: ("claimed_at",),
     ProofState: ("updated_at", "counted_from", "tried_at", "run.started_at"),
     Certificate: ("updated_at",),

@@ -21,6 +21,7 @@ from swarm_agent.model.routing.router_state import RouterState
 from swarm_agent.model.service.depends_on import STACK
 from swarm_agent.model.stack.access import AccessKey, Grant
 from swarm_agent.model.stack.deployments import Beginning, Retired
+from swarm_agent.model.stack.releases import Release, ReleaseStep
 from swarm_agent.model.stack.variables import Variable, VariableRecord
 from swarm_agent.model.volume.volumes import Volume
 from tests.unit.access.world import MARK, RNG, World, bind, blob, declare, network, spec, volume
@@ -84,6 +85,10 @@ def world():
     tx.create(Issuers(id=Issuers.ID, ca_key=MARK, account_key=MARK))
     tx.create(RouterState(id="a", report=RouterReport(error=MARK, problems={blog.id: MARK})))
     tx.create(AccessKey(id="a", name=MARK))
+    tx.create(Release(id="r-shop", stack="shop", quotes=[VALUE]))
+    tx.create(Release(id="r-blog", stack="blog"))
+    tx.create(ReleaseStep(id="r-shop.0.0", release_id="r-shop", former_auth=MARK))
+    tx.create(history.describe_service(tx, "r-blog", blog))
     tx.update(replace(tx.all(Node)[0], faults=[Fault(subject=MARK)]))
     cluster = tx.cluster()
     tx.update(replace(cluster, spec=replace(cluster.spec, labels={"swarm.http.acme.eab_id": MARK, "a": MARK})))

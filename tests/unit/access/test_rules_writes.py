@@ -20,7 +20,8 @@ from swarm_agent.model.service.extensions import COMPOSE
 from swarm_agent.model.service.runs import RunRequest
 from swarm_agent.model.specs import Driver, NetworkAttachmentConfig
 from swarm_agent.model.stack.access import AccessKey, Grant
-from swarm_agent.model.stack.deployments import Beginning, DeploymentResult, Retired
+from swarm_agent.model.stack.deployments import Beginning, Deployment, DeploymentResult, Retired
+from swarm_agent.model.stack.releases import Release, ReleaseStep
 from swarm_agent.model.volume.volume_messages import Found
 from swarm_agent.model.volume.volumes import Volume, VolumeState
 from tests.unit.access.world import MARK, RNG, World, bind, blob, declare, network, spec, volume
@@ -163,7 +164,10 @@ def test_a_refusal_names_the_grants_that_allow_the_change(world, grants, change)
         spec(stack="blog"),
         spec(stack=""),
         lambda tx: blob(tx, Secret, "blog_key", "shop"),
-        lambda tx: blob(tx, Config, "blog.deploy-lock", "shop"),
+        lambda tx: blob(tx, Config, "shop.move-lock", ""),
+        lambda tx: tx.create(Release(id="r", stack="shop")),
+        lambda tx: tx.create(ReleaseStep(id="r.0.0", release_id="r")),
+        lambda tx: tx.create(Deployment(id="d", stack="shop")),
         lambda tx: blob(tx, Config, "shop_a", "shop", templating=Driver("other")),
         lambda tx: tx.update(tx.all(Node)[0]),
         lambda tx: tx.create(AccessKey(id="a", name="a")),
@@ -192,7 +196,6 @@ def test_an_ordinary_service_needs_no_grant(world):
     world.report(Found("shop_db-1"))
     assert world.refusal(replace(wanted, labels=wanted.labels | {"a": "b"})) == ""
     assert world.refusal(lambda tx: runs.create(tx, RunRequest(service="shop_web"), RNG)) == ""
-    assert world.refusal(lambda tx: blob(tx, Config, "shop.deploy-lock", "")) == ""
     assert "role view" in world.refusal(lambda tx: services.remove_service(tx, "shop_web"), role="view")
     assert world.refusal(lambda tx: services.remove_service(tx, "shop_web")) == ""
 

@@ -14,6 +14,7 @@ from swarm_agent.model.volume.volumes import Volume, VolumeState
 
 from .keyed_kit import API, EXEC_ID, Keyed, request, service
 from .kit import NODE_ID
+from .release_kit import RELEASES, await_result, carry_out, make_submission
 
 
 async def test_lists_have_only_the_own_stack_and_view_gets_no_values(keyed: Keyed) -> None:
@@ -28,26 +29,26 @@ async def test_no_call_reaches_another_stack_by_name_or_id(keyed: Keyed) -> None
     task, store = keyed.tasks["blog"], keyed.admin.store
     volume = Volume(id="v1", name="blog_data", labels={STACK: "blog"}, node_id=NODE_ID, state=VolumeState.READY)
     await store.update(lambda tx: tx.create(volume))
-    _, entry = await keyed.admin.call("POST", f"{API}/deployments", {"Stack": "blog"})
-    terms = ["blog", "blog_web", "blog_web.1", "blog_data", STATE, entry["ID"], task.service_id, task.id, task.name]
+    release, entry = await carry_out(keyed.admin, stack="blog"), history.of_stack(store.view(), "blog")[-1]
+    terms = ["blog", "blog_web", "blog_web.1", "blog_data", STATE, task.service_id, task.id, task.name]
+    terms += [entry.id, release.id]
     before = store.index
     for method, path in (call for call, need in NEEDS.items() if need is not ADMINISTRATOR and "{id}" in call[1]):
         for term in [*terms, task.container_id] if not path.startswith("/images") else ():
             target = path.format(id=term, node=NODE_ID) + "?stdout=1&port=80&version=1"
-            status, answer = await keyed.call(method, target, {"Node": NODE_ID, "Result": "failed"})
+            status, answer = await keyed.call(method, target, {"Node": NODE_ID, "Force": True})
             assert status in (400, 403, 404) and "value-of" not in str(answer), (method, target, answer)
     assert (await keyed.call("POST", f"{API}/runs", {"Service": task.service_id}))[0] == 404
     assert (await keyed.call("GET", f"{API}/deployments?stack=blog"))[0] == 403
-    assert (await keyed.call("POST", f"{API}/deployments", {"Stack": "blog"}))[0] == 403
     assert await keyed.call("GET", f"{API}/volumes") == (200, [])
     assert (store.index, keyed.host.seen) == (before, [])
 
 
 async def test_the_history_and_the_variables_name_the_key(keyed: Keyed) -> None:
-    status, entry = await keyed.call("POST", f"{API}/deployments", {"Stack": "shop", "User": "root@host1"})
-    assert (status, entry["User"]) == (201, "access key ci")
-    status, entry = await keyed.call("POST", f"{API}/deployments/{entry['ID']}/end", {"Result": "succeeded"})
-    assert status == 200 and entry["Kept"]
+    _, release = await keyed.call("POST", RELEASES, make_submission(keyed.admin, Entry={"User": "root@host1"}))
+    await await_result(keyed.admin, release["ID"])
+    *_, entry = (await keyed.call("GET", f"{API}/deployments?stack=shop"))[1]
+    assert entry["User"] == "access key ci" and entry["Kept"]
     assert "value-of-shop" in str(await keyed.call("GET", f"{API}/deployments/{entry['ID']}/services"))
     change = {"Set": {"TOKEN": {"Data": "eA=="}}, "User": "root@host1"}
     assert (await keyed.call("POST", f"{API}/variables/shop", change))[0] == 200
@@ -71,18 +72,15 @@ async def test_a_key_deploys_beside_many_abandoned_histories_and_keeps_them(keye
     store, rng = keyed.admin.store, random.Random(1)
     stacks = [Beginning(stack=f"branch{number}") for number in range(ABANDONED + 2)]
     await store.update(lambda tx: [history.begin(tx, it, rng, tidies_others=False) for it in stacks])
-    assert (await keyed.call("POST", f"{API}/deployments", {"Stack": "shop"}))[0] == 201
+    assert (await keyed.call("POST", RELEASES, make_submission(keyed.admin)))[0] == 201
     assert sum(it.stack != "shop" for it in store.view().all(Deployment)) == len(stacks)
 
 
-async def test_administrators_and_keys_share_the_lock_of_a_stack(keyed: Keyed) -> None:
-    lock = {"Name": "shop.deploy-lock", "Labels": {"swarm.deploy.holder": "anna"}, "Data": "eA=="}
-    assert (await keyed.admin.call("POST", "/configs/create", lock))[0] == 201
-    assert (await keyed.call("POST", "/configs/create", lock))[0] == 409
-    _, found = await keyed.call("GET", "/configs/shop.deploy-lock")
-    assert (await keyed.call("DELETE", f"/configs/{found['ID']}"))[0] == 204
-    assert (await keyed.call("POST", "/configs/create", lock))[0] == 201
-    assert (await keyed.admin.call("POST", "/configs/create", lock))[0] == 409
+async def test_administrators_and_keys_take_turns_with_a_stack(keyed: Keyed) -> None:
+    for first, second in ((keyed.admin, keyed), (keyed, keyed.admin)):
+        _, release = await first.call("POST", RELEASES, make_submission(keyed.admin, Total=1))
+        assert (await second.call("POST", RELEASES, make_submission(keyed.admin)))[1]["kind"] == "stack-busy"
+        assert (await second.call("POST", f"{RELEASES}/{release['ID']}/cancel", {}))[0] == 200
 
 
 async def test_a_port_that_a_hidden_service_has_is_still_taken(keyed: Keyed) -> None:

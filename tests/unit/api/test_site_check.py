@@ -1,23 +1,26 @@
-"""The API of a deployment's site check. tests/sim/test_site_checks.py has its verdicts."""
+"""The order of a release's questions about its site. tests/sim/test_site_checks.py has the verdicts."""
 
-PATH = "/swarm-agent/v1/deployments"
-PASSED = {"State": "passed", "Evidence": "", "Doubtful": False}
+import random
 
+import pytest
 
-async def test_a_stack_without_routes_passes_each_phase_in_its_turn(keyed):
-    _, entry = await keyed.call("POST", PATH, {"Stack": "shop"})
-
-    async def ask(**question):
-        return await keyed.call("POST", f"{PATH}/{entry['ID']}/site", question)
-
-    assert (await ask(Phase="during"))[0] == (await ask(Phase="after", Round=-1))[0] == 400
-    assert (await ask(Phase="after"))[0] == 409
-    assert await ask(Phase="before") == await ask(Phase="after") == (200, PASSED)
-    await keyed.call("POST", f"{PATH}/{entry['ID']}/end", {"Result": "succeeded"})
-    assert (await ask(Phase="after"))[0] == 409
+from swarm_agent.manager import history
+from swarm_agent.manager.feeds import HostReports
+from swarm_agent.manager.routes.site_checks import SiteChecks
+from swarm_agent.model.errors import Conflict
+from swarm_agent.model.objects import CheckState
+from swarm_agent.model.stack.deployments import Beginning, Ending
+from swarm_agent.model.stack.site_checks import SitePhase, SiteQuestion, SiteResult
 
 
-async def test_a_key_checks_only_the_sites_that_it_may_deploy(keyed):
-    for stack, key, status in (("blog", "ci", 404), ("shop", "watcher", 403)):
-        _, entry = await keyed.admin.call("POST", PATH, {"Stack": stack})
-        assert (await keyed.call("POST", f"{PATH}/{entry['ID']}/site", {"Phase": "before"}, key))[0] == status
+async def test_a_stack_without_routes_passes_each_phase_in_its_turn(swarm):
+    await swarm.node.stop_releases()
+    entry = await swarm.store.update(lambda tx: history.begin(tx, Beginning(stack="shop"), random.Random(1)))
+    checks = SiteChecks(swarm.store, HostReports())
+    with pytest.raises(Conflict, match="no baseline"):
+        await checks.ask(entry.id, SiteQuestion(SitePhase.AFTER))
+    for phase in (SitePhase.BEFORE, SitePhase.AFTER):
+        assert await checks.ask(entry.id, SiteQuestion(phase)) == SiteResult(state=CheckState.PASSED)
+    await swarm.store.update(lambda tx: history.finish(tx, entry.id, Ending()))
+    with pytest.raises(Conflict, match="has ended"):
+        await checks.ask(entry.id, SiteQuestion(SitePhase.AFTER))

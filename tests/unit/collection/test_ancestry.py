@@ -5,11 +5,12 @@ import json
 
 import pytest
 
+from swarm_agent.manager.releases.readiness import Readiness
 from swarm_client.api.answers import to_json
 from swarm_client.compose.nodes import Findings
 from swarm_client.compose.project import Request, load_project
 from swarm_client.compose.translation import translate_project
-from swarm_client.deploy.progress import FAILED, Status, Watch
+from swarm_client.deploy.progress import FAILED, Status
 from swarm_client.resources.origins import limit_origin
 
 from .test_history import PATH, shop  # noqa: F401
@@ -107,7 +108,7 @@ async def test_a_rollback_changes_which_commit_runs(team):
 async def test_a_commit_whose_deployment_failed_does_not_run(team, monkeypatch):
     await team.deploy("b")
     with monkeypatch.context() as patch:
-        patch.setattr(Watch, "compute_status", lambda *_: Status(FAILED, "it ended"))
+        patch.setattr(Readiness, "compute_status", lambda *_: Status(FAILED, "it ended"))
         await team.deploy("c", code=1)
     assert CERTAIN in await team.deploy("a", code=1)
     output = await team.deploy("b")

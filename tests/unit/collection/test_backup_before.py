@@ -12,6 +12,7 @@ from swarm_agent.backups import retention
 from swarm_agent.manager.backups.loop import BackupLoop
 from swarm_agent.manager.backups.orders import build_orders
 from swarm_agent.manager.feeds import HostReports
+from swarm_agent.manager.releases.readiness import Readiness
 from swarm_agent.manager.volumes import records
 from swarm_agent.model import times
 from swarm_agent.model.backup.backup_messages import BackupReport, JobProgress, PartResult
@@ -23,8 +24,8 @@ from swarm_client.compose.nodes import Findings
 from swarm_client.compose.project import Request, load_project
 from swarm_client.compose.translation import translate_project
 from swarm_client.deploy import reading
-from swarm_client.deploy.data import backing_up, backup_plans
-from swarm_client.deploy.progress import FAILED, READY, Status, Watch
+from swarm_client.deploy.data import backup_plans
+from swarm_client.deploy.progress import FAILED, READY, Status
 from swarm_client.resources.origins import Entry
 from tests.unit.collection.test_history import shop  # noqa: F401
 
@@ -70,8 +71,7 @@ class Host:
 
 
 @pytest.fixture
-async def host(shop, monkeypatch):
-    monkeypatch.setattr(backing_up, "POLL", 0.02)
+async def host(shop):
     host = Host(shop.door.store)
     running = asyncio.create_task(host.run())
     yield host
@@ -165,7 +165,9 @@ async def test_a_backup_stays_as_long_as_a_rollback_can_name_it(shop, host, monk
     await deploy(shop, 1)
     with monkeypatch.context() as broken:
         outcomes = {"shop_migrate": FAILED}
-        broken.setattr(Watch, "compute_status", lambda _, it, *__: Status(outcomes.get(it["Spec"]["Name"], READY), ""))
+        broken.setattr(
+            Readiness, "compute_status", lambda _, it, *__: Status(outcomes.get(it["Spec"]["Name"], READY), "")
+        )
         assert "Made backup 01010101" in await deploy(shop, 2, code=1)
     await deploy(shop, 3)  # its backup has what the failed migration has left
     assert "restore shop_a 01010101" in await shop("rollback --dry-run")

@@ -13,13 +13,14 @@ from pathlib import Path
 
 import pytest
 
+from swarm_agent.manager.releases.readiness import Readiness
 from swarm_cli.main import main
 from swarm_cli.output import Output
 from swarm_client.compose.nodes import Findings
 from swarm_client.compose.project import Request, load_project
 from swarm_client.compose.translation import translate_project
 from swarm_client.deploy.changes import Plan
-from swarm_client.deploy.progress import FAILED, LIVE, READY, UP, WORKING, Status, Watch
+from swarm_client.deploy.progress import FAILED, LIVE, READY, UP, WORKING, Status
 from swarm_client.project.plan_text import format_plan
 from swarm_client.transport.endpoint import find_endpoint
 from tests.support.deploying import environment
@@ -86,7 +87,7 @@ def tasks(*states):
     ],
 )
 def test_the_state_of_a_service(found, states, changed, at_once, later):
-    watch = Watch(changed, frozenset())
+    watch = Readiness(changed, frozenset())
     assert [watch.compute_status(found, tasks(*states), NODES, now).state for now in (100, 110)] == [at_once, later]
 
 
@@ -130,11 +131,11 @@ async def test_a_second_run_changes_nothing(upgraded, stack, mode):
     assert (await stack(mode))["actions"] == []
 
 
-async def test_a_service_with_a_bind_mount_is_tied_to_a_host(swarm, stack, project):
+async def test_a_service_with_a_bind_mount_is_tied_to_a_host(upgraded, stack, project):
     (project / "compose.yaml").write_text(PROJECT.replace("[data:/data]", "[/srv/data:/data]"))
     await stack()
-    _status, [node] = await swarm.call("GET", "/nodes")
-    _status, db = await swarm.call("GET", "/services/shop_db")
+    _status, [node] = await upgraded.call("GET", "/nodes")
+    _status, db = await upgraded.call("GET", "/services/shop_db")
     assert db["Spec"]["TaskTemplate"]["Placement"]["Constraints"] == [
         f"node.hostname=={node['Description']['Hostname']}"
     ]
@@ -169,11 +170,11 @@ async def test_the_plan_shows_each_kind_of_change(upgraded, stack, command, proj
     assert code == 0 and [line for line in wanted if line not in output.splitlines()] == [], output
 
 
-async def test_what_cannot_work_is_found_before_any_change(swarm, command, project):
+async def test_what_cannot_work_is_found_before_any_change(upgraded, command, project):
     (project / "compose.yaml").write_text(PROJECT.replace("e: {file: s}", "e: {external: true}"))
     code, output = await command()
     assert code == 1 and "swarm secret create e FILE" in output
-    assert (await swarm.call("GET", "/secrets"))[1] == []
+    assert (await upgraded.call("GET", "/secrets"))[1] == []
 
 
 async def test_a_host_that_is_no_manager_is_named(command, door):

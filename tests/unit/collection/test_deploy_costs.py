@@ -39,10 +39,8 @@ NEEDLESS = (
     *("tarfile", "gzip", "tomllib", "difflib"),
 )
 REQUESTS = {
-    "GET configs": 3,  # the lock before and after, and the stack's own
-    "POST configs": 1,
-    "DELETE configs": 1,
-    "GET variables": 2,  # before the lock, and under it
+    **dict.fromkeys(("GET configs", "GET releases", "POST releases"), 1),
+    "GET variables": 2,  # for the files, and after the wait for another release
     "GET swarm": 2,
     "GET secrets": 2,
     "GET images": 3,  # one for each image, and their copies
@@ -58,8 +56,6 @@ def note(event, arguments):
         requests.append(arguments[1].decode().partition(" HTTP/")[0])
     elif event == "subprocess.Popen":
         programs.append(" ".join(arguments[1]))
-from swarm_client.deploy.rollout import lock, rolling
-lock.RENEWAL = rolling.FRESH = 600  # a slow machine must not add requests
 sys.addaudithook(note)
 from swarm_cli.main import main
 code = main(sys.argv[1:])
@@ -90,7 +86,7 @@ async def test_it_imports_asks_and_runs_only_what_it_needs(upgraded, project):
     seen = await second_deployment(upgraded, project)
     needless = [name for name in seen["modules"] if name.partition(".")[0] in NEEDLESS or ".compose.proxies" in name]
     assert (needless, seen["programs"]) == ([], [])
-    asked = Counter(map(kind_of, seen["requests"]))
+    asked = Counter(kind_of(it) for it in seen["requests"] if "?after=" not in it)  # those follow the release's news
     assert asked - Counter(REQUESTS) == Counter()
 
 

@@ -9,8 +9,7 @@ from swarm_client.deploy.changes import CreateNetwork, Repeat
 from swarm_client.deploy.data.storage import read_fixed_host
 from swarm_client.deploy.desired import Desired, Options
 from swarm_client.deploy.plan.planning import check_label_levels, make_plan
-from swarm_client.deploy.progress import READY, WORKING, Status
-from swarm_client.deploy.rollout.rolling import list_unmet_dependencies
+from swarm_client.deploy.progress import READY, WORKING, Status, list_unmet_dependencies
 from swarm_client.deploy.state import Image, State
 from tests.support.findings import refusals_of
 

@@ -13,6 +13,7 @@ from swarm_agent.model.stack.deployments import KEPT
 from swarm_agent.model.stack.variables import Variable, VariableExpiry, VariableRecord
 from swarm_agent.model.volume.volume_messages import Found, SetAside, VolumeReport
 from swarm_agent.model.volume.volumes import HostVolumes, Volume
+from tests.unit.api.release_kit import carry_out
 from tests.unit.collection.test_history import shop  # noqa: F401
 
 # ruff: noqa: F811
@@ -35,15 +36,16 @@ async def run_and_forget(shop, mount, labels=None):
     """Record a service with this mount, and remove all of the stack."""
     template = {"ContainerSpec": {"Image": "db", "Mounts": [mount]}}
     spec = {"Name": "shop_db", "Labels": {STACK: "shop", **(labels or {})}, "TaskTemplate": template}
-    for call in (
-        ("POST", "/secrets/create", {"Name": "key", "Data": "eA=="}),
-        ("POST", "/services/create", spec),
-        ("POST", "/swarm-agent/v1/deployments", {"Stack": "shop"}),
-        ("DELETE", "/services/shop_db"),
-        ("DELETE", "/swarm-agent/v1/deployments?stack=shop"),
-    ):
-        status, answer = await shop.door.call(*call)
+
+    async def call(*request):
+        status, answer = await shop.door.call(*request)
         assert status < 300, answer
+
+    await call("POST", "/secrets/create", {"Name": "key", "Data": "eA=="})
+    await call("POST", "/services/create", spec)
+    await carry_out(shop.door)
+    await call("DELETE", "/services/shop_db")
+    await call("DELETE", "/swarm-agent/v1/deployments?stack=shop")
 
 
 async def test_they_expire_with_their_earlier_values_as_the_user_was_told(shop):
@@ -131,7 +133,7 @@ async def test_a_new_value_or_a_deployment_cancels_the_expiry(shop, line):
 
 
 async def test_those_of_a_stack_that_has_never_run_stay(shop):
-    await shop.door.call("POST", "/swarm-agent/v1/deployments", {"Stack": "shop"})
+    await carry_out(shop.door)
     await shop("down --forget")
     await wait(shop)
     assert shop.count(Variable) == 1
@@ -143,7 +145,7 @@ async def test_a_history_that_others_push_out_begins_it_only_after_swarm_down(sh
     await shop("deploy")
     await shop("down")
     if not is_told:
-        await shop.door.call("POST", "/swarm-agent/v1/deployments", {"Stack": "shop"})
+        await carry_out(shop.door)
     await shop("-p other deploy")
     await wait(shop)
     assert not history.of_stack(shop.door.store.view(), "shop") and shop.count(Variable) == (not is_told)

@@ -6,13 +6,15 @@ import re
 import pytest
 
 from swarm_agent.manager.control.routes import route_owner
+from swarm_agent.manager.releases.readiness import Readiness
 from swarm_client.api.errors import ClientError
 from swarm_client.deploy.changes import DeclareService, Plan
 from swarm_client.deploy.phases import confirming
-from swarm_client.deploy.progress import FAILED, READY, Status, Watch
+from swarm_client.deploy.progress import FAILED, READY, Status
 from swarm_client.deploy.state import State
 from swarm_client.deploy.traffic import guards
 from swarm_client.resources.service import Services
+from tests.unit.api.release_kit import carry_out
 from tests.unit.collection.test_deploy import command, project, stack
 
 __all__ = ["command", "project", "stack"]
@@ -111,10 +113,8 @@ def write_move(project, is_moved, **more):
 async def test_a_move_that_opens_a_path_needs_consent_and_a_failure_closes_it(
     upgraded, project, stack, command, monkeypatch
 ):
-    def refuse_new(services, service, *arguments, send=Services.send, **more):
-        if service is None:
-            raise ClientError("the new service has failed")
-        send(services, service, *arguments, **more)
+    def fail_new(_judge, service, *_more):
+        return Status(FAILED if service["Spec"]["Name"] == "shop_admin" else READY, "")
 
     write_move(project, False)
     await stack()
@@ -122,19 +122,21 @@ async def test_a_move_that_opens_a_path_needs_consent_and_a_failure_closes_it(
     code, output = await command("--dry-run")
     assert code and re.search(r"shop_app .*a\.test/admin without .*shop_admin", output)
     assert "loses the guard" not in output
-    monkeypatch.setattr(Watch, "compute_status", lambda *_: Status(READY, ""))
-    monkeypatch.setattr(Services, "send", refuse_new)
+    monkeypatch.setattr(Readiness, "compute_status", fail_new)
     output = (await command("--allow", "open:shop_app"))[1]
     assert "rolled back to the old version: shop_app" in output and "has lost" not in output
 
 
-@pytest.mark.parametrize(("stacks", "query", "status"), [("aa", "1", 201), ("aa", "0", 409), ("ab", "1", 409)])
-async def test_only_services_of_one_stack_may_share_a_route_on_request(upgraded, stacks, query, status):
-    for number, name in enumerate(stacks):
-        labels = {"swarm.http.host": "a.test", "com.docker.stack.namespace": name}
-        body = {"Name": f"s{number}", "Labels": labels, "TaskTemplate": {"ContainerSpec": {"Image": "app:1"}}}
-        answered, _ = await upgraded.call("POST", f"/services/create?shareRoutes={query}", body)
-    assert answered == status
+@pytest.mark.parametrize(
+    ("stacks", "shares", "result"), [("aa", True, "succeeded"), ("aa", False, "failed"), ("ab", True, "failed")]
+)
+async def test_only_services_of_one_stack_may_share_a_route_on_request(upgraded, stacks, shares, result):
+    for number, owner in enumerate(stacks):
+        name, labels = f"{owner}_s{number}", {"swarm.http.host": "a.test", "com.docker.stack.namespace": owner}
+        spec = {"Name": name, "Labels": labels, "TaskTemplate": {"ContainerSpec": {"Image": "app:1"}}}
+        step = {"Action": "declare", "Kind": "service", "Name": name, "Service": spec, "SharesRoutes": shares}
+        release = await carry_out(upgraded, step, stack=owner)
+    assert release.result == result and ("a.test" in release.cause) == (result == "failed")
 
 
 async def test_a_renamed_service_must_keep_its_guards_too(upgraded, project, stack, command):
@@ -152,7 +154,7 @@ async def test_a_moving_path_never_lacks_its_guard(upgraded, project, command, m
     def look(_changes):
         holders.append(getattr(route_owner(upgraded.store.view(), "a.test", "/admin"), "spec", None))
 
-    monkeypatch.setattr(Watch, "compute_status", status)
+    monkeypatch.setattr(Readiness, "compute_status", status)
     monkeypatch.setattr(confirming, "SETTLE_SECONDS", 0)
     monkeypatch.setattr(confirming, "await_spares", lambda *_: [])  # no leader copies images here
     write_move(project, False)
@@ -184,7 +186,7 @@ async def test_a_plan_warns_if_a_third_service_gets_a_guarded_path_meanwhile(upg
 async def test_a_renamed_service_keeps_its_route_unless_it_shares_a_port(
     upgraded, project, command, monkeypatch, shared
 ):
-    monkeypatch.setattr(Watch, "compute_status", lambda *_: Status(READY, ""))
+    monkeypatch.setattr(Readiness, "compute_status", lambda *_: Status(READY, ""))
     monkeypatch.setattr(confirming, "SETTLE_SECONDS", 0)
     monkeypatch.setattr(confirming, "await_spares", lambda *_: [])
     text = OPEN.replace("image:", f"{shared}image:")

@@ -9,10 +9,9 @@ import json
 
 import pytest
 
+from swarm_agent.manager.releases import errands
 from swarm_agent.model.volume.volumes import Volume
 from swarm_cli import questions
-from swarm_client.api.errors import ClientError
-from swarm_client.deploy.rollout.applying import Applier
 
 from .test_history import shop  # noqa: F401
 from .test_other_machines import team  # noqa: F401
@@ -252,17 +251,12 @@ async def test_consent_that_means_nothing_is_not_dropped_in_silence(shop, usual)
 
 
 async def test_a_secret_that_gets_back_its_running_content_restarts_nothing(shop, team, usual, monkeypatch):
-    def refuse_update(*_arguments):
-        raise ClientError("the update has failed")
+    def stop_release(*_arguments, **_options):
+        raise RuntimeError("a defect ends the release where it is, so its new secret stays")
 
     change_project(team, "admin", {"~/key": "wrong"})
     with monkeypatch.context() as patch:
-        apply = Applier.apply_change
-        patch.setattr(
-            Applier,
-            "apply_change",
-            lambda it, change: (refuse_update if hasattr(change, "spec") else apply)(it, change),
-        )
+        patch.setattr(errands, "_declare", stop_release)
         await shop("deploy", code=1)
     change_project(team, "colleague", {})
     assert [(it["Action"], it["Name"]) for it in (await report(shop, "deploy"))["Plan"]] == [("remove", "shop_key_v2")]

@@ -9,19 +9,23 @@ import pytest
 from msgspec.structs import replace
 
 from swarm_agent.manager.images import safety
+from swarm_agent.manager.releases.readiness import Readiness
 from swarm_agent.model.objects import AnswerCheck, Network, NetworkAttachment, Secret, Service, Task, TaskStatus
 from swarm_agent.model.stack.deployments import ABANDONED, KEPT, LISTED, Deployment, KeptService, Retired
+from swarm_agent.model.stack.releases import Release
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import now
 from swarm_agent.model.volume.volumes import Volume
 from swarm_cli.main import main
-from swarm_cli.project import rollback
 from swarm_client.compose.nodes import Findings
 from swarm_client.compose.project import Request, load_project
 from swarm_client.compose.translation import translate_project
-from swarm_client.deploy.progress import READY, Status, Watch
+from swarm_client.deploy.progress import READY, Status
+from swarm_client.operations import stack_rollback
 from tests.support.labkit import run
+from tests.support.waiting import until
 from tests.unit.api.kit import make_node
+from tests.unit.api.release_kit import RELEASES, await_result, carry_out, make_submission
 
 PATH = "/swarm-agent/v1/deployments"
 
@@ -47,6 +51,14 @@ class Shop:
         self.write(*arguments, **more)
         return await self("deploy --prune")
 
+    async def abandon(self, line, is_due):
+        """Run a command, and end its release where it is once `is_due()` is true."""
+        running = asyncio.create_task(self(line, code=1))
+        await until(is_due)
+        [release] = self.door.store.view().find(Release, open="shop")
+        await self.door.call("POST", f"{RELEASES}/{release.id}/cancel", {"Force": True})
+        return await running
+
     async def history(self, key):
         return [entry[key] for entry in json.loads(await self("history --json"))]
 
@@ -67,10 +79,10 @@ def shop(upgraded, tmp_path, monkeypatch, capsys):
     (tmp_path / "shop").mkdir()
     monkeypatch.chdir(tmp_path / "shop")
     monkeypatch.setenv("DOCKER_CONFIG", str(tmp_path))
-    monkeypatch.setattr(Watch, "compute_status", lambda *_: Status(READY, ""))
+    monkeypatch.setattr(Readiness, "compute_status", lambda *_: Status(READY, ""))
     monkeypatch.setattr("swarm_client.deploy.phases.confirming.SETTLE_SECONDS", 0)
     monkeypatch.setattr(safety, "_state", lambda *_: (safety.CopyState.SAFE, ""))
-    monkeypatch.setattr(rollback, "is_available", lambda _client, image: image != "web:lost")
+    monkeypatch.setattr(stack_rollback, "is_available", lambda _client, image: image != "web:lost")
     return Shop(upgraded, tmp_path / "shop", capsys)
 
 
@@ -107,8 +119,8 @@ async def test_only_changes_count_and_old_secrets_leave_with_their_deployments(s
 async def test_failures_and_abandoned_stacks_are_bounded_and_push_out_nothing_good(shop):
     await shop.deploy(1)
     for stack in (*["shop"] * 2 * LISTED, *(f"branch{number}" for number in range(2 * ABANDONED))):
-        await shop.door.call("POST", PATH, {"Stack": stack})
-    assert await shop.history("Result") == ["succeeded", *["interrupted"] * (LISTED - 1), "running"]
+        await carry_out(shop.door, {"Action": "follow", "Kind": "service", "Name": f"{stack}_none"}, stack=stack)
+    assert await shop.history("Result") == ["succeeded", *["failed"] * LISTED]
     assert shop.count(Deployment) == LISTED + 1 + ABANDONED + 1
     assert "Restoring deployment 1" in await shop("rollback --dry-run")
 
@@ -286,12 +298,14 @@ async def test_an_entry_has_the_evidence_of_the_checks_that_began_during_it(shop
         tx.update(replace(tx.by_name(Service, "shop_web"), answer_check=check))
 
     await shop.deploy(1)
-    for evidence in ({"shop_web": "9 requests failed"}, None):
-        _, entry = await shop.door.call("POST", PATH, {"Stack": "shop"})
+    for evidence in ({"shop_web": "9 requests failed"}, {}):
+        await shop.door.node.stop_releases()
+        _, release = await shop.door.call("POST", RELEASES, make_submission(shop.door))
         if evidence:
             await shop.door.store.update(start_check)
-        _, ended = await shop.door.call("POST", f"{PATH}/{entry['ID']}/end", {"Result": "failed"})
-        assert ended.get("Evidence") == evidence
+        await shop.door.node.carry_out_releases()
+        await await_result(shop.door, release["ID"])
+        assert (await shop.history("Evidence"))[-1] == evidence
 
 
 @pytest.mark.parametrize("image", ["web:1", "web:2"])

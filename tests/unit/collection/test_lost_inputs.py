@@ -4,10 +4,11 @@ import re
 
 import pytest
 
+from swarm_agent.manager.releases.readiness import Readiness
 from swarm_agent.model.volume.volumes import Volume
 from swarm_client.deploy.checks.emptied import list_set_variables
 from swarm_client.deploy.data.project_folders import name_folder_volume
-from swarm_client.deploy.progress import FAILED, Status, Watch
+from swarm_client.deploy.progress import FAILED, Status
 
 from .test_history import shop  # noqa: F401
 from .test_other_machines import KEY, ROUTE, refuse, team  # noqa: F401
@@ -131,7 +132,7 @@ async def test_a_rotation_counts_although_its_deployment_has_failed(shop, team, 
         await shop("deploy")
     team.enter("admin", "PW=hunter2")
     with monkeypatch.context() as patch:
-        patch.setattr(Watch, "compute_status", lambda *_: Status(FAILED, "it ended"))
+        patch.setattr(Readiness, "compute_status", lambda *_: Status(FAILED, "it ended"))
         await shop("deploy", code=1)
     for _attempt in range(2):
         team.enter("colleague")

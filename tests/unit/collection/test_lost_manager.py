@@ -7,11 +7,8 @@ import pytest
 
 from swarm_agent.model.objects import Config, Service
 from swarm_cli import session
-from swarm_client.api.errors import ApiError, ClientError, ManagerLost
+from swarm_client.api.errors import ApiError, ManagerLost
 from swarm_client.api.failover import write_once
-from swarm_client.deploy.changes import DeclareService
-from swarm_client.deploy.rollout.lost_answers import has_taken_spec
-from swarm_client.deploy.rollout.takeover import plan_repair
 from swarm_client.transport.connection import Connection
 from swarm_client.transport.endpoint import Endpoint
 from swarm_client.transport.target import Target
@@ -37,7 +34,7 @@ class Managers:
         return Target(tuple(Endpoint(f"unix://{link}") for link in self.links))
 
     def exchange(self, send, method, target):
-        kind = f"{method} {re.sub('[a-z0-9]{25}|[0-9]+', '', target.partition('?')[0])}"
+        kind = f"{method} {re.sub('[a-z0-9]{24,}|[0-9]+', '', target.partition('?')[0])}"
         dies = not self.has_died and kind not in self.tried and re.match(self.pattern, kind)
         if self.arrives or not dies:
             status, body = send()
@@ -58,16 +55,16 @@ def managers(shop, tmp_path, monkeypatch):
     monkeypatch.setattr(
         Connection, "exchange", lambda self, *request: found.exchange(lambda: real(self, *request), *request[:2])
     )
-    monkeypatch.setattr("swarm_client.deploy.rollout.takeover.PATIENCE", 0)  # no node reports here
-    monkeypatch.setattr("swarm_client.deploy.rollout.lock.RENEWAL", 3600)
+    monkeypatch.setattr("swarm_client.deploy.run.PATIENCE", 0)  # no node reports here
     monkeypatch.setattr("swarm_client.transport.manager.OUTAGE", 0)
     return found
 
 
 @pytest.mark.parametrize(
-    ("pattern", "arrives"), [("POST|DELETE", True), ("POST|DELETE", False), ("GET /(tasks|configs/$)", False)]
+    ("pattern", "arrives"),
+    [("POST|DELETE", True), ("POST|DELETE", False), ("GET /(tasks|swarm-agent/v/releases)", False)],
 )
-async def test_each_write_happens_once_wherever_the_manager_is_lost(shop, host, managers, pattern, arrives):
+async def test_a_release_happens_once_wherever_the_manager_is_lost(shop, host, managers, pattern, arrives):
     await deploy(shop, 1)
     managers.pattern, managers.arrives = pattern, arrives
     for version in itertools.count(2):
@@ -75,27 +72,26 @@ async def test_each_write_happens_once_wherever_the_manager_is_lost(shop, host, 
         assert (
             ("continuing with" in output) == managers.has_died and "history" not in output and "Waiting:" not in output
         )
-        assert managers.writes.count("POST /services//update") == managers.writes.count("POST /configs/create") == 1
         assert (migration(shop), len(host.seen), shop.count(Config)) == (f"app:{version}", version - 1, 0)
         if not managers.has_died:
             break
-    assert await shop.history("Result") == ["succeeded"] * version and version > 3
+    assert await shop.history("Result") == ["succeeded"] * version and version > 2
 
 
 @pytest.mark.parametrize("arrives", [True, False])
 async def test_objects_are_created_removed_and_brought_back_once(shop, managers, arrives):
-    managers.pattern, managers.arrives = "(POST|DELETE) /(networks|secrets|services)", arrives
+    managers.pattern, managers.arrives = "POST .*/releases", arrives
     for version in itertools.count(1):
         await shop.deploy(version, {f"extra{version}": {"image": "extra"}})
         assert (shop.key(), shop.count(Service)) == (f"key {version}", 2)
         if not managers.has_died:
             break
-    managers.pattern = ".*/revive"
+    managers.tried.clear()
     assert "continuing with" in await shop("rollback --yes") and shop.key() == f"key {version - 1}"
 
 
 async def test_without_another_manager_the_error_names_each_one(shop, managers):
-    managers.pattern, managers.deaths = "POST /services/create", 2
+    managers.pattern, managers.deaths = "POST .*/releases", 2
     shop.write(1)
     output = await shop("deploy", code=1)
     assert "no manager" in output and f"cannot reach unix://{managers.links[1]}" in output
@@ -108,25 +104,3 @@ def test_a_write_that_arrives_late_is_not_an_error():
         raise errors.pop(0)
 
     assert write_once(write, lambda: effects.pop(0)) == "found"
-
-
-def service(image, mode="Replicated", replicas=1, update=""):
-    spec = {"Name": "s", "Mode": {mode: {"Replicas": replicas}}, "TaskTemplate": {"ContainerSpec": {"Image": image}}}
-    return {"Spec": spec, "UpdateStatus": {"State": update, "StartedAt": update}}
-
-
-def test_an_update_that_was_rolled_back_has_arrived_and_another_clients_change_has_not():
-    assert has_taken_spec(service("a"), service("b")["Spec"], service("a", update="rollback_completed"))
-    with pytest.raises(ClientError, match=r"cannot tell .*service s\b"):
-        has_taken_spec(service("a"), service("b")["Spec"], service("a", replicas=2))
-
-
-@pytest.mark.parametrize(
-    ("state", "new_id", "is_sent"),
-    [("complete", "new", False), ("preparing", "new", True), ("preparing", "old", False), ("rejected", "old", True)],
-)
-def test_a_job_with_a_lost_image_is_sent_again_only_if_it_cannot_complete(state, new_id, is_sent):
-    job = service("app@old", "ReplicatedJob")
-    task = {"ID": "t", "Slot": 1, "Version": {"Index": 1}, "DesiredState": "complete", "Status": {"State": state}}
-    repair = plan_repair(DeclareService("s", "s", job["Spec"], None, {}, {}), {"old": new_id}, job, [task])
-    assert (repair is not None and repair.spec != job["Spec"]) == is_sent

@@ -17,10 +17,10 @@ from swarm_client.api.client import Client
 from swarm_client.api.errors import ClientError
 from swarm_client.deploy.desired import Options
 from swarm_client.deploy.moving.host import ComposeHost
+from swarm_client.deploy.moving.lock import hold_lock
 from swarm_client.deploy.moving.move import Move
 from swarm_client.deploy.moving.project import PROJECT
 from swarm_client.deploy.moving.record import Record
-from swarm_client.deploy.rollout.lock import hold_lock
 from tests.support.private_engine import IMAGE, PrivateEngine, missing
 from tests.support.volume_hosts import VolumeHost
 from tests.support.waiting import until

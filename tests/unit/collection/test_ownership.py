@@ -5,6 +5,7 @@ import re
 
 import pytest
 
+from swarm_agent.manager.releases.readiness import Readiness
 from swarm_agent.model.objects import Secret, Service
 from swarm_agent.model.stack.deployments import Deployment, DeploymentResult
 from swarm_agent.model.volume.volumes import Volume
@@ -12,7 +13,7 @@ from swarm_client.api.answers import to_json
 from swarm_client.compose.nodes import Findings
 from swarm_client.compose.project import Request, load_project
 from swarm_client.compose.translation import translate_project
-from swarm_client.deploy.progress import FAILED, Status, Watch
+from swarm_client.deploy.progress import FAILED, Status
 from swarm_client.project.origin import read_checkout, read_origin
 from swarm_client.resources import repositories
 from tests.support.labkit import run
@@ -257,7 +258,7 @@ async def test_a_take_over_that_is_undone_gives_the_stack_back(shop, tmp_path, m
     monkeypatch.chdir(second)
     if undoing == "failure":
         with monkeypatch.context() as patch:
-            patch.setattr(Watch, "compute_status", lambda *_: Status(FAILED, "it ended"))
+            patch.setattr(Readiness, "compute_status", lambda *_: Status(FAILED, "it ended"))
             await shop("deploy --take-over", code=1)
     else:
         await shop("deploy --take-over")

@@ -6,9 +6,10 @@ import json
 
 import pytest
 
+from swarm_agent.manager.releases.readiness import Readiness
 from swarm_cli import output as printing
 from swarm_cli.main import main
-from swarm_client.deploy.progress import FAILED, READY, UP, WORKING, Status, Watch
+from swarm_client.deploy.progress import FAILED, READY, UP, WORKING, Status
 
 from .test_history import shop  # noqa: F401
 
@@ -61,10 +62,10 @@ async def test_each_failure_gives_a_document(shop, document, monkeypatch):
     unread = await document("deploy", code=1)
     assert (unread["Result"], unread["Plan"]) == ("failed", []) and unread["Error"] in unread["stderr"]
     shop.write(1)
-    monkeypatch.setattr(Watch, "compute_status", lambda *_: Status(FAILED, "it ended"))
+    monkeypatch.setattr(Readiness, "compute_status", lambda *_: Status(FAILED, "it ended"))
     failed = await document("deploy", code=1)
     assert "it ended" in failed["Error"] and failed["Changed"] and failed["Services"][0]["State"] == "failed"
-    monkeypatch.setattr(Watch, "compute_status", interrupt)
+    monkeypatch.setattr(Readiness, "compute_status", interrupt)
     stopped = await document("deploy", code=130)
     assert stopped["Result"] == "interrupted" and "run the command again" in stopped["Error"]
 

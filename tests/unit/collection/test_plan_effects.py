@@ -11,14 +11,14 @@ import pytest
 from msgspec.structs import replace
 
 from swarm_agent.manager.orchestrator.tasks import is_dirty, new_task
+from swarm_agent.manager.releases.readiness import Readiness
 from swarm_agent.model.objects import Service, TaskStatus, UpdateStatus
 from swarm_agent.model.stack.deployments import Deployment
 from swarm_agent.model.states import TaskState
 from swarm_client.api.errors import ClientError
 from swarm_client.deploy import progress
 from swarm_client.deploy.changes import DeclareService, Plan
-from swarm_client.deploy.progress import FAILED, READY, WORKING, Status, Watch
-from swarm_client.deploy.rollout.rolling import Rollout
+from swarm_client.deploy.progress import FAILED, READY, WORKING, Status
 from swarm_client.project import build_steps, building
 from swarm_client.project.plan_text import describe_builds, format_plan
 from swarm_client.resources.patch import write
@@ -98,7 +98,7 @@ def test_a_log_names_a_slow_step_of_a_build_without_its_arguments(form, monkeypa
 
 async def test_the_json_and_the_history_have_the_evidence(shop, monkeypatch):
     text = "212 requests, none failed"
-    monkeypatch.setattr(Watch, "compute_status", lambda *_: Status(READY, "", evidence=text))
+    monkeypatch.setattr(Readiness, "compute_status", lambda *_: Status(READY, "", evidence=text))
     shop.write(1)
     assert json.JSONDecoder().raw_decode(await shop("deploy --json"))[0]["Services"][0]["Evidence"] == text
     assert "EVIDENCE" not in await shop("history")
@@ -106,17 +106,14 @@ async def test_the_json_and_the_history_have_the_evidence(shop, monkeypatch):
     assert f"web: {text}" in await shop("history") and await shop.history("Evidence") == [{"shop_web": text}]
 
 
-async def test_the_last_look_decides_the_history_and_a_late_spare_does_not(shop, monkeypatch):
+async def test_a_late_spare_does_not_decide_the_history(shop, monkeypatch):
     def fail(*_arguments):
         raise ClientError("too late")
 
     shop.write(1)
     monkeypatch.setattr("swarm_client.deploy.phases.confirming.await_spares", fail)
     await shop("deploy", code=1)
-    shop.write(2)
-    monkeypatch.setattr(Rollout, "confirm_services", fail)
-    assert "is running" not in await shop("deploy", code=1)
-    assert await shop.history("Result") == ["succeeded", "failed"]
+    assert await shop.history("Result") == ["succeeded"]
 
 
 async def deploy_without_room(shop, monkeypatch, **settings):
@@ -135,7 +132,7 @@ async def deploy_without_room(shop, monkeypatch, **settings):
     seen = []
     shop.write(2, **settings)
     with monkeypatch.context() as patch:
-        patch.setattr(Watch, "compute_status", fail_at_the_second_sight)
+        patch.setattr(Readiness, "compute_status", fail_at_the_second_sight)
         deploying = asyncio.create_task(shop("deploy", code=1))
         await until(lambda: find_web(shop) and "web:2" in shop.spec().task_template.container_spec.image)
         await shop.door.store.update(add_task)

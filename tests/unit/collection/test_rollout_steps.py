@@ -9,15 +9,15 @@ from msgspec.structs import replace
 
 from swarm_agent.api import image_copies
 from swarm_agent.manager.orchestrator.tasks import new_task
+from swarm_agent.manager.releases.readiness import Readiness
 from swarm_agent.model.objects import Service, TaskStatus
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import SECOND, rfc3339
 from swarm_cli.output import Output
 from swarm_client.api.client import Client
 from swarm_client.deploy.changes import DeclareService, Plan
-from swarm_client.deploy.progress import LIVE, READY, UP, WORKING, Status, Watch
+from swarm_client.deploy.progress import LIVE, READY, UP, WORKING, Status, list_unmet_dependencies
 from swarm_client.deploy.rollout import fetching
-from swarm_client.deploy.rollout.rolling import list_unmet_dependencies
 from swarm_client.resources import rollout
 from swarm_client.resources.service import Services
 from tests.unit.api.kit import NODE_ID
@@ -69,7 +69,7 @@ def updating(check=None):
 
 
 def test_a_version_is_live_when_all_its_tasks_run_and_its_dependents_still_wait():
-    watch = Watch(True, frozenset())
+    watch = Readiness(True, frozenset())
     polls = enumerate([[], ["failed"], ["running"], ["running"]])
     seen = [watch.compute_status(updating(), tasks(*states), NODES, now) for now, states in polls]
     assert [status.state for status in seen] == [WORKING, WORKING, WORKING, LIVE]
@@ -78,14 +78,14 @@ def test_a_version_is_live_when_all_its_tasks_run_and_its_dependents_still_wait(
 
 
 def test_a_rollback_between_two_requests_does_not_make_the_old_task_pass_for_the_new_version():
-    watch, old = Watch(True, frozenset()), tasks("running")
+    watch, old = Readiness(True, frozenset()), tasks("running")
     polls = enumerate([(updating(), []), (updating(), old), (service(update="rollback_started"), old)])
     assert {watch.compute_status(found, own, NODES, now).state for now, (found, own) in polls} == {WORKING}
 
 
 @pytest.mark.parametrize(("check", "fact"), [(["CMD", "true"], "serves, 1/1 healthy"), (None, "has started")])
 def test_only_a_health_check_shows_that_it_serves(check, fact):
-    watch, stream = Watch(True, frozenset()), io.TextIOWrapper(io.BytesIO(), "ascii")
+    watch, stream = Readiness(True, frozenset()), io.TextIOWrapper(io.BytesIO(), "ascii")
     output = Output(stream, stream)
     output.progress({"web": Status(WORKING, "updating")})
     for now in range(3):
@@ -100,7 +100,7 @@ async def test_an_unchanged_service_is_watched_only_if_its_failure_or_its_task_i
     monkeypatch.setattr(image_copies.safety, "survey", lambda *_arguments: [])  # no host would report a copy
     (project / "compose.yaml").write_text("services: {web: {image: 'web:1'}}")
     with monkeypatch.context() as patch:  # no task runs here
-        patch.setattr(Watch, "compute_status", lambda *_: Status(READY, ""))
+        patch.setattr(Readiness, "compute_status", lambda *_: Status(READY, ""))
         await command()
     web = upgraded.store.view().by_name(Service, "shop_web")
 

@@ -1,7 +1,6 @@
-"""swarm_stack's stack files keep Docker's meaning, and have a deployment's lock and checks."""
+"""swarm_stack's stack files keep Docker's meaning, and have a deployment's turn and checks."""
 
 import asyncio
-import contextlib
 import json
 
 import pytest
@@ -10,13 +9,12 @@ from msgspec.structs import replace
 from swarm_agent.manager.orchestrator.tasks import new_task
 from swarm_agent.model.objects import Config, Service, Task
 from swarm_agent.model.specs import Mount
+from swarm_agent.model.stack.releases import Release
 from swarm_agent.model.states import TaskState
-from swarm_client.api.client import Client
 from swarm_client.compose.nodes import Findings
 from swarm_client.compose.project import Request, load_project
 from swarm_client.compose.translation import translate_project
-from swarm_client.deploy.rollout import lock
-from swarm_client.resources.service import Services
+from swarm_client.resources import releases
 from tests.support.waiting import until
 from tests.unit.api.kit import NODE_ID
 
@@ -56,20 +54,20 @@ async def start_task(door, mounts=(), written=()):
 
 
 @pytest.mark.parametrize("state", ["present", "absent"])
-async def test_a_change_waits_for_the_lock_and_check_mode_does_not(stack, upgraded, monkeypatch, state):
+async def test_a_change_waits_for_another_release_and_check_mode_does_not(stack, upgraded, monkeypatch, state):
     await stack({"web": WEB})
-    before, waits, outwait = service(upgraded), [], lock._await_release
-    monkeypatch.setattr(lock, "POLL", 0.01)
-    monkeypatch.setattr(lock, "_await_release", lambda *given: waits.append(True) or outwait(*given))
-    held = contextlib.ExitStack()
-    await asyncio.to_thread(held.enter_context, lock.hold_lock(Client(str(upgraded.path)), "shop", 60, print))
+    before, waits, await_news = service(upgraded), [], releases.await_news
+    monkeypatch.setattr(releases, "await_news", lambda *given: waits.append(True) or await_news(*given))
+    await upgraded.node.stop_releases()
+    await upgraded.store.update(lambda tx: tx.create(Release(id="other", stack="shop", user="ann")))
     assert (await stack({"web": {"image": "web:2"}}, state=state, check=True))["changed"]
     second = asyncio.create_task(stack({"web": {"image": "web:2"}}, state=state))
     await until(lambda: waits or second.done())
     assert service(upgraded) == before
-    await asyncio.to_thread(held.close)
-    assert "deploying shop" in str((await second)["warnings"])
-    assert service(upgraded) != before and not upgraded.store.view().all(Config)
+    await upgraded.call("POST", f"{releases.PATH}/other/cancel", {})
+    await upgraded.node.carry_out_releases()
+    assert "ann has been deploying shop" in str((await second)["warnings"])
+    assert service(upgraded) != before
 
 
 async def test_a_removal_stops_at_what_a_task_has_written(stack, module, upgraded):
@@ -140,16 +138,15 @@ async def test_what_another_stack_uses_survives_a_prune_and_fails_a_removal(stac
     assert "in use" in (await module("swarm_stack", name="shop", state="absent", wait=False))["msg"]
 
 
-async def test_a_count_that_another_client_sets_during_the_deployment_is_kept(stack, upgraded, monkeypatch):
+async def test_a_count_that_another_client_sets_during_the_deployment_is_kept(stack, upgraded):
     await stack({"web": WEB})
-    send = Services.send
-
-    def after_scaling(services, current, spec, **more):
-        monkeypatch.setattr(Services, "send", send)
-        send(services, current, {**current["Spec"], "Mode": {"Replicated": {"Replicas": 4}}})
-        send(services, current, spec, **more)
-
-    monkeypatch.setattr(Services, "send", after_scaling)
-    assert (await stack({"web": {**WEB, "user": "7"}}))["changed"]
+    await upgraded.node.stop_releases()
+    deploying = asyncio.create_task(stack({"web": {**WEB, "user": "7"}}))
+    await until(lambda: any(it.phase == "preparing" for it in upgraded.store.view().all(Release)))
+    _status, web = await upgraded.call("GET", "/services/shop_web")
+    scaled = {**web["Spec"], "Mode": {"Replicated": {"Replicas": 4}}}
+    await upgraded.call("POST", f"/services/shop_web/update?version={web['Version']['Index']}", scaled)
+    await upgraded.node.carry_out_releases()
+    assert (await deploying)["changed"]
     spec = service(upgraded).spec
     assert (spec.mode.replicated.replicas, spec.task_template.container_spec.user) == (4, "7")

@@ -5,6 +5,8 @@ import re
 
 import pytest
 
+from swarm_agent.manager.releases import quotes
+from swarm_agent.manager.releases.readiness import Readiness
 from swarm_agent.model.objects import Service
 from swarm_agent.status.compose import compose
 from swarm_client.compose.finding import complete_request
@@ -13,9 +15,8 @@ from swarm_client.compose.project import load_project
 from swarm_client.compose.request import Request
 from swarm_client.compose.translation import translate_project
 from swarm_client.deploy.image.images import BuiltImages
-from swarm_client.deploy.phases import locking
-from swarm_client.deploy.progress import FAILED, Status, Watch
-from swarm_client.deploy.rollout import lock, rolling
+from swarm_client.deploy.progress import FAILED, Status
+from swarm_client.deploy.rollout.following import Follower
 from swarm_client.project.builder import LocalEngine
 from swarm_client.resources.stack_variables import Stored, apply_changes, plan_changes
 from tests.unit.collection.test_env_verb import ODD, feed, pipe
@@ -193,13 +194,12 @@ async def test_an_empty_or_missing_variable_does_not_empty_a_secret(shop, before
 
 @pytest.mark.parametrize("before", ["A=1", "PW=hunter1"])
 async def test_a_deployment_that_has_waited_does_not_undo_a_new_value(shop, monkeypatch, before):
-    def rotate_first(client, *arguments):
-        apply_changes(client, "shop", plan_changes({}, {"PW": Stored("hunter2")}), "a colleague")
-        return lock.hold_lock(client, *arguments)
+    def rotate_meanwhile(follower, *_arguments):
+        apply_changes(follower.client, "shop", plan_changes({}, {"PW": Stored("hunter2")}), "a colleague")
 
     write(shop, web={"environment": ["PW"]})
     await shop(f"env set {before}")
-    monkeypatch.setattr(locking, "hold_lock", rotate_first)
+    monkeypatch.setattr(Follower, "await_turn", rotate_meanwhile)
     assert re.search(r"stored variables .*changed", await shop("deploy", code=1)) and not shop.count(Service)
     await shop("deploy")
     assert env(shop) == {"PW": "hunter2"}
@@ -226,8 +226,8 @@ async def test_the_quoted_log_of_a_failed_task_has_no_stored_value(shop, monkeyp
         write(shop, web={"environment": {"URL": f"app:$PW@db{version}"}})
         await shop("env set PW=hunter")
         await shop("deploy")
-    monkeypatch.setattr(Watch, "compute_status", lambda *_: Status(FAILED, "it ended"))
-    monkeypatch.setattr(rolling, "describe_failure", lambda *_: ["cannot connect to app:hunter@db"])
+    monkeypatch.setattr(Readiness, "compute_status", lambda *_: Status(FAILED, "it ended"))
+    monkeypatch.setattr(quotes, "describe_failure", lambda *_, **__: ["cannot connect to app:hunter@db"])
     for line in ("deploy --json", "rollback 1 --yes --json"):
         told = await shop(line, code=1)
         assert "app:[the value of PW]@db" in told and "hunter" not in told

@@ -1,17 +1,22 @@
 """A release succeeds or goes back as a whole: the command against the agent's API. Tasks run in tests/lab."""
 
+import asyncio
 import json
 import time
 
 import pytest
+from msgspec.structs import replace
 
-from swarm_agent.model.objects import Secret, Service
+from swarm_agent.manager.releases.readiness import Readiness
+from swarm_agent.manager.routes.site_checks import SiteChecks
+from swarm_agent.model.objects import CheckState, Secret, Service, UpdateStatus
+from swarm_agent.model.stack.site_checks import SitePhase, SiteResult
 from swarm_agent.model.times import SECOND
 from swarm_agent.status import releases
 from swarm_agent.status.tracker import OverviewTracker
 from swarm_client.deploy.data import stores
-from swarm_client.deploy.progress import FAILED, READY, Status, Watch
-from swarm_client.deploy.rollout.site import SiteCheck
+from swarm_client.deploy.progress import FAILED, READY, WORKING, Status
+from tests.support.waiting import until
 from tests.unit.api.kit import HttpEngine
 
 from .test_history import shop  # noqa: F401
@@ -25,17 +30,15 @@ ROUTE = {"swarm.http.host": "shop.test"}
 
 @pytest.fixture
 def faults(shop, monkeypatch):
-    """By service and image: FAILED, or the exception that ends the client."""
+    """The state of a service that is not READY, by its name and image."""
     found = {}
 
     def compute_status(_watch, service, *_):
         spec = service["Spec"]
         state = found.get((spec["Name"].removeprefix("shop_"), spec["TaskTemplate"]["ContainerSpec"]["Image"]), READY)
-        if not isinstance(state, str):
-            raise state
         return Status(state, "")
 
-    monkeypatch.setattr(Watch, "compute_status", compute_status)
+    monkeypatch.setattr(Readiness, "compute_status", compute_status)
     return found
 
 
@@ -59,6 +62,26 @@ def list_problems(shop):
     tracker = OverviewTracker("host")
     list(tracker.load_summary(shop.door.store.view(), now=time.time_ns(), has_leader=True))
     return [it.reason for it in tracker.summary.problems if it.id == "release-shop"]
+
+
+async def abandon_release(shop, faults, version, **others):
+    """End a release where it is, while web is not ready."""
+    faults["web", f"web:{version}"] = WORKING
+    write_release(shop, version, **others)
+    await shop.abandon("deploy --prune", lambda: shop.spec().task_template.container.image == f"web:{version}")
+
+
+def play_site(monkeypatch, works):
+    """Let the routers report that the site answers while `works()` is true."""
+    usual = SiteChecks.ask
+
+    async def ask(checks, entry_id, question):
+        if question.phase is SitePhase.BEFORE:
+            return await usual(checks, entry_id, question)
+        state, status = (CheckState.PASSED, 200) if works() else (CheckState.FAILED, 502)
+        return SiteResult(state=state, evidence=f"/ answered {status}")
+
+    monkeypatch.setattr(SiteChecks, "ask", ask)
 
 
 OLD = {"web": 1, "worker": 1, "nightly": 1, "migrate": 2}
@@ -148,10 +171,12 @@ async def test_a_built_image_with_data_goes_back_unless_it_is_a_database(shop, f
 
     await release(shop, 1, other=built(1))
     before = shop.spec("other")
-    faults["web", "web:2"] = KeyboardInterrupt if is_interrupted else FAILED
-    await release(shop, 2, code=130 if is_interrupted else 1, other=built(2))
     if is_interrupted:
+        await abandon_release(shop, faults, 2, other=built(2))
         await shop("rollback --yes")
+    else:
+        faults["web", "web:2"] = FAILED
+        await release(shop, 2, code=1, other=built(2))
     assert (shop.spec("other") != before) == stays
 
 
@@ -190,10 +215,9 @@ async def test_a_renamed_database_on_a_new_image_gets_no_second_writer(shop, fau
 
 
 @pytest.mark.parametrize(("repair", "code"), [("rollback -p shop --yes", 0), ("deploy", 1)])
-async def test_a_client_that_dies_leaves_a_problem_that_one_command_repairs(shop, faults, repair, code):
+async def test_a_release_that_is_ended_by_force_leaves_a_problem_that_one_command_repairs(shop, faults, repair, code):
     await release(shop, 1, db={"image": "mariadb:1", "volumes": ["a:/data"]})
-    faults["web", "web:2"] = KeyboardInterrupt
-    await release(shop, 2, code=130, db={"image": "mariadb:2", "volumes": ["a:/data"]})
+    await abandon_release(shop, faults, 2, db={"image": "mariadb:2", "volumes": ["a:/data"]})
     assert "deployment 2 has not finished" in await shop("deploy web --dry-run")
     [problem] = list_problems(shop)
     assert "deployment 2 was interrupted" in problem and "`swarm rollback -p shop`" in problem
@@ -240,8 +264,7 @@ async def test_a_smoke_test_runs_for_each_release_and_returns_a_bad_one(shop, fa
 @pytest.mark.parametrize("others", [{"backend": {"image": "web:2"}}, {}], ids=["changed", "pruned"])
 async def test_the_site_is_judged_after_the_last_change(shop, faults, monkeypatch, others):
     await release(shop, 1, backend={"image": "web:1"})
-    works, broken = {"State": "passed", "Evidence": "/ answered 200"}, {"State": "failed", "Evidence": "/ answered 502"}
-    monkeypatch.setattr(SiteCheck, "_ask", lambda *_: works if read_tags(shop).get("backend") == 1 else broken)
+    play_site(monkeypatch, lambda: read_tags(shop).get("backend") == 1)
     output = await release(shop, 1, code=1, **others)
     assert "the site does not work: / answered 502" in output and "the site answers as before" in output
     assert read_tags(shop)["backend"] == 1
@@ -271,12 +294,7 @@ async def test_a_new_guard_stays_only_if_nothing_else_stays_with_it(shop, faults
 async def test_a_proxy_is_restarted_if_it_misses_a_backend_that_was_created_again(shop, monkeypatch):
     await release(shop, 1, backend={"image": "web:1"})
     first = shop.door.store.view().by_name(Service, "shop_backend").id
-
-    def ask(*_):
-        works = shop.door.store.view().get(Service, first) or shop.spec().task_template.force_update
-        return {"State": "passed" if works else "failed", "Evidence": "/"}
-
-    monkeypatch.setattr(SiteCheck, "_ask", ask)
+    play_site(monkeypatch, lambda: shop.door.store.view().get(Service, first) or shop.spec().task_template.force_update)
     assert "the site answers as before" in await release(shop, 1, code=1)
 
 
@@ -287,20 +305,21 @@ async def test_the_plan_names_a_host_name_that_loses_its_last_route(shop):
 
 
 @pytest.mark.parametrize("is_undone", [False, True])
-async def test_a_failed_return_names_the_services_with_the_new_version(shop, faults, monkeypatch, is_undone):
+async def test_a_failed_return_names_the_services_with_the_new_version(shop, faults, is_undone):
+    def pause_update(tx):  # as the orchestrator does when the old version fails
+        tx.update(replace(tx.by_name(Service, "shop_web"), update_status=UpdateStatus(state="paused")))
+
     await shop.deploy(1)
-    faults["web", "web:1"] = faults["web", "web:2"] = FAILED
-    compute_status = Watch.compute_status
-
-    def roll_back(watch, service, *rest):  # as the cluster does when the old version fails
-        service["UpdateStatus"] = {"State": "rollback_paused"}
-        if is_undone and service["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"] == "web:1":
-            service["Spec"] = service["PreviousSpec"]
-        return compute_status(watch, service, *rest)
-
-    monkeypatch.setattr(Watch, "compute_status", roll_back)
+    faults |= {("web", "web:2"): FAILED, ("web", "web:1"): WORKING}
     shop.write(2)
-    told = await shop("deploy", code=1)
+    deploying = asyncio.create_task(shop("deploy", code=1))
+    await until(
+        lambda: shop.door.store.view().by_name(Service, "shop_web").previous_spec and read_tags(shop)["web"] == 1
+    )
+    if is_undone:
+        await shop.door.store.update(pause_update)
+    faults["web", "web:1"] = FAILED
+    told = await deploying
     assert "to the old version" not in told
     assert ("failed release's version" in told) == is_undone
 

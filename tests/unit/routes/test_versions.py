@@ -1,10 +1,15 @@
 """What an old version's routes keep, and when a route moves to another service."""
 
+import random
+
+import msgspec
 import pytest
 from msgspec.structs import replace
 
+from swarm_agent.manager.control import services
 from swarm_agent.manager.orchestrator.tasks import new_task
 from swarm_agent.model.objects import AnswerCheck, CheckState, Service, TaskStatus, UpdateStatus
+from swarm_agent.model.specs import ServiceSpec
 from swarm_agent.model.states import TaskState
 
 COMPOSE = {"swarm.task.compose": "true", "com.docker.stack.namespace": "shop"}
@@ -48,7 +53,9 @@ async def test_the_old_routes_keep_their_users_and_certificate_until_the_update_
 async def test_a_route_goes_to_its_taker_after_the_check_and_returns_at_its_removal(cluster, web, last_update):
     await change(cluster, "web", update_status=UpdateStatus(state=last_update))
     spec = {"Name": "app", "Labels": {"swarm.http.host": "a.test", **COMPOSE}, "TaskTemplate": V2}
-    assert (await cluster.door.call("POST", "/services/create?shareRoutes=1", spec))[0] == 201
+    taker, rng = msgspec.convert(spec, ServiceSpec), random.Random(1)
+    await cluster.door.store.update(lambda tx: services.create_service(tx, taker, rng, shares_routes=True))
+    await cluster.settle()
     assert cluster.table.routes[0].service_name == "web"
     await run_task(cluster, "app")
     for state, owner in ((CheckState.CHECKING, "web"), (CheckState.FAILED, "web"), (CheckState.PASSED, "app")):

@@ -1,4 +1,4 @@
-"""One deployment of a stack runs at a time. The lock is taken at the agent's API."""
+"""One move of a Compose project into a stack runs at a time. The lock is taken at the agent's API."""
 
 import asyncio
 import contextlib
@@ -8,7 +8,7 @@ import pytest
 
 from swarm_client.api.client import Client
 from swarm_client.api.errors import ClientError
-from swarm_client.deploy.rollout import lock
+from swarm_client.deploy.moving import lock
 from tests.support.waiting import until
 
 
@@ -34,7 +34,7 @@ async def test_a_second_run_of_the_same_user_says_who_has_the_lock_and_waits(tak
     second = asyncio.create_task(take())
     [message] = await until(lambda: take.told)
     assert (
-        message.startswith(f"{lock.identify_user()} (process {os.getpid()}) has been deploying shop since 2")
+        message.startswith(f"{lock.identify_user()} (process {os.getpid()}) has been moving shop from Compose since 2")
         and not second.done()
     )
     await release()

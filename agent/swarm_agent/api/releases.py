@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+from weakref import WeakValueDictionary
 
 from msgspec.structs import replace
 
@@ -32,6 +33,8 @@ from .objects import RNG
 from .validation import Proposal, Proposals, list_rejections
 
 LONGEST_WAIT = 1.0  # seconds for a newer report
+_ARRIVALS: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
+"""By the id of a release. A client's repetition can overlap its first request, and waits for it."""
 
 
 async def submit(context: Context) -> Response:
@@ -47,6 +50,13 @@ async def submit(context: Context) -> Response:
                 require_volume(key, store.view(), step.name)
         request = replace(request, user=context.request.caller)
         grant = Grant(role=key.grant.role, stacks=key.grant.stacks, allow=key.grant.allow)
+    async with _ARRIVALS.setdefault(request.id, asyncio.Lock()):
+        release = await _accept(context, request, grant)
+    return json_response(release.to_report(), status=201)
+
+
+async def _accept(context: Context, request: Submission, grant: Grant | None) -> Release:
+    store = context.manager.store
     release = await arrival.receive(store, request, grant)
     steps = records.list_steps(store.view(), release, 0)
     if release.phase is ReleasePhase.ARRIVING and len(steps) == request.total:
@@ -56,7 +66,7 @@ async def submit(context: Context) -> Response:
         except (BadRequest, Forbidden) as refusal:
             await _drop(context, release.id, str(refusal))
             raise
-    return json_response(release.to_report(), status=201)
+    return release
 
 
 def _require_rights(context: Context, steps: list[Step]) -> None:

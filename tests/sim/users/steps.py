@@ -156,8 +156,8 @@ class Interrupt(Deploy):
         then = rng.choice(["", "", "cancel", "cancel", "rollback --yes"])
         return cls(flaw=Deploy.draw(rng).flaw, then=then, looks=round(25 ** rng.random()))
 
-    def prepare(self, user):
-        super().prepare(user)
+    async def run(self, user):
+        await super().run(user)
         user.repeat = user.repeat_deploy = Deploy(flaw=self.flaw, renames=self.renames)
 
     async def type(self, user, line, options):

@@ -84,7 +84,7 @@ class User:
         migrations = [it.version for it in cluster.programs.started[started:] if it.program == "migrate"]
         self.terminal.results[-1] = replace(self.terminal.results[-1], entries=cluster.store.index - first_entry)
         act = Act(before, result, look(cluster, stack), len(seconds), migrations)
-        self.advice = list_advice(running.result().error)
+        self.advice = [] if result.is_cancelled else list_advice(running.result().error)
         self.rules.judge_any(act, may_wait)
         if may_end_migration:
             await asyncio.sleep(3)

@@ -101,7 +101,7 @@ async def receive(store: Store, request: Submission, grant: Grant | None) -> Rel
 
 def _reserve_stack(tx: Tx, request: Submission, grant: Grant | None) -> Release:
     if (found := tx.get(Release, request.id)) is not None:
-        if (found.stack, found.grant) != (request.stack, grant) and found.phase is not ReleasePhase.ENDED:
+        if found.stack != request.stack or (found.grant != grant and found.is_active):
             raise Conflict(f"the id {request.id} is taken")
         return found
     levels.require(tx, V0_11, "a release")
@@ -150,7 +150,8 @@ async def open_release(store: Store, request: Submission, rng: random.Random) ->
 async def _record_unrecorded(store: Store, request: Submission, rng: random.Random) -> None:
     """What has happened to the stack without an entry gets one first."""
     if result := history.find_unrecorded(store.view(), request.stack):
-        found = await store.update(lambda tx: history.begin(tx, Beginning(stack=request.stack), rng))
+        beginning = Beginning(stack=request.stack)
+        found = await store.update(lambda tx: history.begin(tx, beginning, rng, tidies_others=False))
         ending, writes = keep_services(store.view(), found, Ending(result=result))
         await asyncio.gather(*map(store.update, writes))
         await store.update(lambda tx: history.finish(tx, found.id, ending))

@@ -18,6 +18,7 @@ PATH = "/swarm-agent/v1/releases"
 SUCCEEDED, FAILED, DROPPED = "succeeded", "failed", "dropped"
 ARRIVING, WATCHING, ENDED = "arriving", "watching", "ended"
 RECONNECT = 120.0  # seconds without an answer, as while the only manager reboots
+LONGEST_LOOK = 30.0  # seconds, after which a connection counts as lost
 _PART = 3 << 20  # bytes of steps in one request
 
 
@@ -74,7 +75,7 @@ def await_news(client: Client, release: ReleaseReport) -> ReleaseReport:
     """Return the release as soon as it has changed, or after a second. Raises ClientError."""
     doubt = "The release continues in the cluster. Repeat the command to follow it; `swarm history` shows the result."
     path, version = join_path(PATH, release["ID"]), release["Version"]["Index"]
-    newer: ReleaseReport = _repeat(lambda: client.get(path, after=version), doubt)
+    newer: ReleaseReport = _repeat(lambda: client.with_timeout(LONGEST_LOOK).get(path, after=version), doubt)
     return newer
 
 

@@ -20,7 +20,7 @@ from swarm_agent.model.service.extensions import COMPOSE
 from swarm_agent.model.service.runs import RunRequest
 from swarm_agent.model.specs import Driver, NetworkAttachmentConfig
 from swarm_agent.model.stack.access import AccessKey, Grant
-from swarm_agent.model.stack.deployments import Beginning, Deployment, DeploymentResult, Retired
+from swarm_agent.model.stack.deployments import Beginning, Deployment, Retired
 from swarm_agent.model.stack.releases import Release, ReleaseStep
 from swarm_agent.model.volume.volume_messages import Found
 from swarm_agent.model.volume.volumes import Volume, VolumeState
@@ -411,15 +411,11 @@ def test_a_key_neither_deletes_nor_replaces_data(world):
     assert world.refusal(lambda tx: tx.update(replace(state, job=Job()))) == ""
 
 
-def test_a_key_keeps_and_revives_only_its_own_history(world):
-    def keep(stack, name):
-        entry = world.as_key(lambda tx: history.begin(tx, Beginning(stack=stack), RNG), stacks=[stack])
-        world.as_key(lambda tx: history.keep(entry.id, tx.by_name(Service, name), tx), stacks=[stack])
-        world.as_key(lambda tx: history.finish(tx, entry.id, DeploymentResult.SUCCEEDED), stacks=[stack])
-
+def test_a_key_revives_only_its_own_secrets_and_writes_no_history(world):
     key = world.tx.by_name(Secret, "shop_key")
     declare(world.tx, spec(Secrets=[{"SecretID": key.id, "SecretName": "shop_key", "File": {"Name": "a"}}]))
-    keep("shop", "shop_web")
+    entry = history.begin(world.tx, Beginning(stack="shop"), RNG)
+    history.keep(entry.id, world.tx.by_name(Service, "shop_web"), world.tx)
     world.as_key(lambda tx: declare(tx, spec()))
     world.as_key(lambda tx: secrets.remove(tx, Secret, key.id))
     assert world.tx.get(Retired, key.id)
@@ -427,7 +423,7 @@ def test_a_key_keeps_and_revives_only_its_own_history(world):
         world.as_key(lambda tx: secrets.revive(tx, key.id, "blog_a"), stacks=["blog"])
     assert grants_in(world.refusal(lambda tx: secrets.revive(tx, key.id, "blog_a"))) == ["name=blog_a"]
     assert world.refusal(lambda tx: secrets.revive(tx, key.id, "shop_key")) == ""
-    assert re.search(r"belong .*stack shop", world.refusal(lambda tx: history.begin(tx, Beginning(stack="blog"), RNG)))
+    assert "No access key" in world.refusal(lambda tx: history.begin(tx, Beginning(stack="shop"), RNG))
 
 
 def test_a_refusal_does_not_turn_the_id_of_another_stacks_network_into_its_name(world):

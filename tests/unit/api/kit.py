@@ -304,12 +304,15 @@ async def open_door(folder: Path, engine_socket: Path, node: SmallNode | None = 
     door = FrontDoor(node, engine, listen(path, "docker"))
     await door.start()
     session = aiohttp.ClientSession(connector=aiohttp.UnixConnector(str(path)))
-    node.api_socket = str(path)
-    await node.carry_out_releases()
+    is_small = isinstance(node, SmallNode)  # a real node runs its own loops
+    if is_small:
+        node.api_socket = str(path)
+        await node.carry_out_releases()
     try:
         yield Door(path, node, session, engine)
     finally:
-        await node.stop_releases()
+        if is_small:
+            await node.stop_releases()
         await session.close()
         await door.stop()
         await engine.close()

@@ -149,6 +149,7 @@ def test_timestamps_are_parsed(text: str, nanoseconds: int) -> None:
 
 
 async def test_a_client_that_disconnects_is_unsubscribed(swarm: Door, engine: HttpEngine) -> None:
+    await swarm.node.stop_releases()
     async with listening(swarm):
         await until(lambda: engine.listeners == 1)
     await until(lambda: len(swarm.store._subscribers._callbacks) == 1)  # only the event history remains

@@ -6,6 +6,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils import cluster_dutie
 from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.errors import NoAnswer
 
 from swarm_agent.manager.control import levels
+from swarm_agent.manager.releases import arrival
 from swarm_agent.model.levels import LevelReport
 from swarm_agent.model.objects import NodeStatus, Service, Task, TaskStatus
 from swarm_agent.model.specs import ServiceSpec
@@ -87,6 +88,7 @@ async def test_seeded_previews_are_named_until_somebody_decides(shop, find, monk
     shop.write(1, restart="always")
     with monkeypatch.context() as before:
         before.setattr(levels, "current", lambda _view: OLDEST)
+        before.setattr(arrival, "V0_11", OLDEST)  # the client of that time needed no release
         await shop("preview set shop --domain preview.test --seed shop")
         await shop("deploy --preview old --allow open:shop--old --allow untracked:key")
     await shop("deploy --preview new --allow untracked:key")

@@ -26,12 +26,12 @@ def without_a_row(paths, rows=ROWS):
 
 
 def files_of(verb):
-    """The file that declares a verb, and the library's file of the verb's name if that one imports it."""
+    """The file that declares a verb, and the library's file VERB.py or stack_VERB.py if that one imports it."""
     for path, text in COMMANDS.items():
         if re.search(rf'add_(verb|group)\(\s*commands,\s*"{verb}"', text):
             yield path
-            imports = rf"from swarm_client\.(\w+)(?:\.| import .*\b){verb}\b"
-            yield from (expanded(f"L/{folder}/{verb}.py") for folder in re.findall(imports, text))
+            imports = rf"from swarm_client\.(\w+)(?:\.| import .*\b)((?:stack_)?{verb})\b"
+            yield from (expanded(f"L/{folder}/{name}.py") for folder, name in re.findall(imports, text))
 
 
 def commands_in(file):
@@ -70,7 +70,7 @@ def test_the_files_of_a_verb_select_a_test_that_types_it_and_fits_into_the_time(
             path: " ".join(map(name_of, typing)) for path in files_of(verb) if typing and not covering(path, typing)
         }
     assert not missed, missed
-    assert expanded("L/deploy/rollback.py") in files_of("rollback")
+    assert expanded("L/operations/stack_rollback.py") in files_of("rollback")
 
 
 @pytest.mark.parametrize("path", ["L/deploy/rollback.py", "L/deploy/kept.py", "S/project/rollback.py"])

@@ -102,7 +102,7 @@ class World:
             view = self.store.view()
             return to_builtins(view.all(Node) if path == "/nodes" else safety.survey(view, stack))
 
-        return await_spares(SimpleNamespace(get=get), SimpleNamespace(stack="s"), 0, [ID])
+        return await_spares(SimpleNamespace(get=get), "s", 0, [ID])
 
 
 @pytest.fixture

@@ -32,6 +32,7 @@ from swarm_agent.rpc.management_client import RemoteError, call, request_readmis
 from swarm_agent.rpc.server import manager_calls, peers
 from swarm_agent.status.hosts import node_problem
 from swarm_agent.system.background import is_set_within
+from tests.memory_store import memory_store
 from tests.support.waiting import until
 from tests.unit.node.whole_node import init_request
 from tests.unit.ports import free_port
@@ -401,5 +402,6 @@ async def test_a_demoted_manager_dismisses_nobody_after_a_session_with_its_earli
 
 def test_the_problem_of_a_node_that_is_down_names_its_expired_certificate():
     node = Node(id="n", status=NodeStatus(state="down", message="heartbeat"), certified_until="2026-03-01T00:00:00Z")
-    assert node_problem(node, parse_rfc3339("2026-02-28T00:00:00Z")).reason == "heartbeat"
-    assert "expired on 2026-03-01" in node_problem(node, parse_rfc3339("2026-03-02T00:00:00Z")).reason
+    view = memory_store().view()
+    assert node_problem(view, node, parse_rfc3339("2026-02-28T00:00:00Z")).reason == "heartbeat"
+    assert "expired on 2026-03-01" in node_problem(view, node, parse_rfc3339("2026-03-02T00:00:00Z")).reason

@@ -198,7 +198,7 @@ def test_a_stack_has_its_services_and_deployments(page: Page, host1: Host) -> No
     expect(names).to_have_text([stack, "worker", "Without a stack", "chatty", "web"])
     chip = page.locator(".map .task.running").get_by_text("worker", exact=True)
     assert chip.evaluate("name => name.clientWidth > 0 && name.scrollWidth <= name.clientWidth")
-    page.locator("summary", has_text="Deployment 3 succeeded").press("Enter")
+    page.locator("summary", has_text="Rollback to deployment 1 succeeded").press("Enter")
     lines = page.get_by_role("list", name=f"Deployments of {stack}").get_by_role("listitem")
     expect(lines).to_contain_text(["3 succeeded, rollback to 1", f"2 failed{SCRIPT}01234567-dirty"])
 
@@ -250,7 +250,7 @@ def test_a_lost_host_and_a_new_leader_are_shown_live(page: Page, lab: Lab, host1
     show(page, "")
     lab.host("host3").kill()
     problem = page.locator(".problems li", has_text="host3: the host is down")
-    expect(problem.locator(".reason")).not_to_be_empty()
+    expect(problem.locator(".reason")).to_contain_text("swarm host replace host3")
     expect(page.get_by_role("heading", level=1)).to_contain_text("1 host is down")
     lab.host("host3").start()
     expect(problem).to_be_hidden(timeout=90_000)

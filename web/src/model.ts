@@ -111,6 +111,7 @@ export interface Deployment {
   result: "running" | "succeeded" | "failed" | "interrupted" | "submitted" | "found" | "removed";
   restores: number;
   reason: string;
+  undone: boolean;
   /** Whether a rollback can restore it. */
   kept: boolean;
 }

@@ -91,11 +91,12 @@ export function StackRow({ stack: { name, services, deployments, preview }, clus
 
 const LEVELS = { running: "busy", succeeded: "ok", failed: "bad", interrupted: "warning", submitted: "idle", found: "idle", removed: "idle" };
 
-const DeploymentLine = ({ deployment: { stack, number, result, restores, reason, user, commit, time }, now, act }: Omit<PageProps, "cluster"> & { deployment: Deployment }) => (
+const DeploymentLine = ({ deployment: { stack, number, result, restores, reason, undone, user, commit, time }, now, act }: Omit<PageProps, "cluster"> & { deployment: Deployment }) => (
   <li>
     <span>
       <Dot level={LEVELS[result]} />
       {number} {result}
+      {undone && ", undone"}
       {restores > 0 && `, rollback to ${restores}`}
     </span>
     <span title={user}>{user}</span>

@@ -249,7 +249,7 @@ def _explain_service(facts: ClusterFacts, service: Service, now: int) -> Explana
     sentences = [_counts(service, live), *_faults_around(facts, tasks)]
     status = service.update_status
     if status is not None and status.state:
-        state = status.state.replace("_", " ")
+        state = "in progress" if status.state == "updating" else status.state.replace("_", " ")
         sentences.append(status.message if state in status.message else f"{state}: {status.message}".rstrip(": "))
     sentences += _schedule_facts(service, now)
     if needs := dependencies(service.spec.labels):

@@ -9,10 +9,8 @@ from msgspec.structs import replace
 
 from swarm_agent.manager import history
 from swarm_agent.manager.ends.words import describe_result
-from swarm_agent.manager.predicates import mode_of
 from swarm_agent.model.objects import Service
 from swarm_agent.model.service.depends_on import STACK
-from swarm_agent.model.service.extensions import CRON
 from swarm_agent.model.specs import ServiceSpec, TaskSpec
 from swarm_agent.model.stack.deployments import Deployment, DeploymentResult
 from swarm_agent.model.stack.releases import Direction, Purpose, Release, ReleasePhase
@@ -52,6 +50,7 @@ def deployments_of(view: Reader, stack: str) -> list[DeploymentRow]:
             result=one.result,
             restores=one.restores,
             reason=one.reason,
+            undone=one.undone,
             kept=one.kept,
         )
         for one in history.of_stack(view, stack)[-NEWEST:]
@@ -116,24 +115,22 @@ def _describe_release(view: Reader, release: Release) -> ReleaseRow:
 
 
 def _describe_what_runs(view: Reader, entries: list[Deployment]) -> str:
-    """Compare the services with the last good deployment. The history cannot tell, because a user may keep a failed
-    version, and a converted database stays."""
-    good = next((it for it in reversed(entries) if it.kept), None)
+    """Name the last good deployment. Unless the failure was undone, compare the services with it: a user may keep a
+    failed version, and a converted database stays."""
+    last, good = entries[-1], next((it for it in reversed(entries) if it.kept), None)
     if good is None:
         return "There is no earlier deployment to go back to"
     then, now = history.read_specs(view, good), {it.spec.name: it.spec for it in history.services_of(view, good.stack)}
     changed = sorted(name for name in then | now if _to_version(then.get(name)) != _to_version(now.get(name)))
-    if not changed:
-        return f"The stack is back on deployment {good.number}"
+    if not changed or (last.undone and last.whole and not last.aftermath):
+        return f"Deployment {good.number} runs"
     verb = "differ" if changed[1:] else "differs"
     return f"The last good deployment is {good.number}, but {join_names(changed)} {verb} from it"
 
 
 def _to_version(spec: ServiceSpec | None) -> TaskSpec | None:
-    """Neither a restart nor scaling makes a new version. A migration or a smoke test has none that runs."""
-    if spec is None or (mode_of(spec).is_job and CRON not in spec.labels):
-        return None
-    return replace(spec.task_template, force_update=0)
+    """Neither a restart nor scaling makes a new version."""
+    return replace(spec.task_template, force_update=0) if spec else None
 
 
 def _bounded(text: str) -> str:

@@ -196,6 +196,7 @@ class DeploymentRow(Shape, frozen=True):
     result: str
     restores: int
     reason: str
+    undone: bool
     kept: bool
 
 

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from swarm_agent.manager.ends.timeline import build_timeline
 from swarm_agent.model.objects import Service, UpdateStatus
 from swarm_agent.model.service.depends_on import STACK
-from swarm_agent.model.specs import ContainerSpec, ReplicatedJob, ServiceMode, TaskSpec
+from swarm_agent.model.specs import ContainerSpec, TaskSpec
 from swarm_agent.model.stack.deployments import Deployment, DeploymentResult, KeptService
 from swarm_agent.model.stack.releases import Attempt, Direction, Release, ReleasePhase, ServiceProgress
 from swarm_agent.status.deployments import LONGEST, NEWEST
@@ -54,18 +54,18 @@ async def test_a_new_page_gets_the_newest_of_each_stack() -> None:
 
 
 @pytest.mark.parametrize(
-    ("service", "outcome"),
+    ("service", "undone", "outcome"),
     [
-        (WEB, "The stack is back on deployment 2."),
-        (NEWER, "The last good deployment is 2, but shop_web differs from it."),
+        (WEB, False, "Deployment 2 runs."),
+        (NEWER, True, "Deployment 2 runs."),  # as with a migration, which stays
+        (NEWER, False, "The last good deployment is 2, but shop_web differs from it."),
     ],
 )
-async def test_a_failed_deployment_says_why_and_what_really_runs(service: Service, outcome: str) -> None:
+async def test_a_failed_deployment_says_why_and_what_really_runs(service: Service, undone: bool, outcome: str) -> None:
     world = await World().start()
-    migration = replace(NEWER.spec, name="shop_migrate", mode=ServiceMode(replicated_job=ReplicatedJob()))
-    await world.put(service, Service(id="job", spec=migration), GOOD, KEPT, FAILED)
+    await world.put(service, GOOD, KEPT, replace(FAILED, undone=undone))
     row = world.look().releases["shop"]
-    assert (row.state, row.text) == ("bad", f"Deployment 3 failed: smoke exited with code 1. {outcome}")
+    assert row.state == "bad" and row.text.endswith(f": smoke exited with code 1. {outcome}")
     await world.put(replace(GOOD, id="next", number=4))
     assert world.look().releases == {"shop": None}
 
@@ -100,15 +100,15 @@ async def test_events_and_the_timeline_tell_the_verdict_and_not_its_parts() -> N
     await world.put(WEB, replace(FAILED, result=DeploymentResult.RUNNING))
     for state in ("updating", "completed", "updating", "completed"):
         await world.put(replace(WEB, update_status=UpdateStatus(state=state)))
-    await world.put(FAILED)
+    await world.put(replace(FAILED, undone=True))
     world.look()
     reloaded = OverviewTracker("host1")
     list(reloaded.load(world.store.view(), world.history.between(0, 0), now=0, has_leader=True))
     for tracker in (world.tracker, reloaded):
         texts = [it.text for it in tracker.state(0).events if "shop" in it.text]
-        assert texts == ["Deployment 3 of shop failed: smoke exited with code 1", "shop_web was created"]
+        assert texts == ["Deployment 3 of shop failed and was undone: smoke exited with code 1", "shop_web was created"]
     [entry] = build_timeline(world.store.view(), "shop_web", "shop", kit.NOW)
-    assert entry.text == "deployment 3: failed: smoke exited with code 1"
+    assert entry.text == "deployment 3: failed and was undone: smoke exited with code 1"
 
 
 async def test_only_a_service_without_a_history_rolls_back_by_itself() -> None:

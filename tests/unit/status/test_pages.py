@@ -157,6 +157,7 @@ async def test_a_slot_keeps_its_running_task_among_many_failed_ones() -> None:
         ("rollback_completed", "rollback completed", "rollback completed"),
         ("rollback_started", "manually requested rollback", "rollback started: manually requested rollback"),
         ("paused", "update paused because it failed", "update paused because it failed"),
+        ("updating", "update in progress", "update in progress"),
         ("rollback_paused", "", "rollback paused"),
     ],
 )

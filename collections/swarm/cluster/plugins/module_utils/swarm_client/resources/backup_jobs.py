@@ -139,7 +139,10 @@ class Jobs:
 
     def plan_restore(self, name: str, request: Json) -> RestorePlan:
         """Ask what a restore would do."""
-        answer = self.client.post(make_volume_path(name, "restore"), {**request, "DryRun": True})
+        path, question = make_volume_path(name, "restore"), {**request, "DryRun": True}
+        answer = polling.retry_request(
+            lambda: self.client.post(path, question), lambda error: error.transient, self.client.retry_seconds
+        )
         return parse_answer(RestorePlan, answer)
 
 

@@ -10,7 +10,7 @@ from swarm_agent.manager import history
 from swarm_agent.manager.predicates import is_running
 from swarm_agent.model.errors import Conflict, NotFound
 from swarm_agent.model.objects import Service, Task
-from swarm_agent.model.stack.deployments import Deployment, DeploymentResult, Ending, KeptService
+from swarm_agent.model.stack.deployments import Deployment, DeploymentResult, Ending
 from swarm_agent.model.stack.releases import (
     Cancellation,
     Mark,
@@ -44,11 +44,6 @@ def find(view: Reader, id_: str) -> Release:
 def list_steps(view: Reader, release: Release, batch: int) -> list[ReleaseStep]:
     steps = (it for it in view.find(ReleaseStep, release_id=release.id) if it.batch == batch)
     return sorted(steps, key=lambda it: it.position)
-
-
-def list_former_services(view: Reader, release: Release) -> list[KeptService]:
-    """Return the stack's services as they were at the submission."""
-    return view.find(KeptService, deployment_id=release.id)
 
 
 def read_entry(view: Reader, release: Release) -> Deployment:

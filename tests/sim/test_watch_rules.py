@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 import pytest
 
 from swarm_agent.manager.releases import watching_rules
-from swarm_agent.manager.releases.watching_rules import Harm, Reading, add_reading, find_harm, is_watched
+from swarm_agent.manager.releases.watching_rules import Harm, WatchReading, add_reading, find_harm, is_watched
 from swarm_agent.model.routing.answer_checks import Tally
 from swarm_agent.model.stack.watches import Signs
 
@@ -60,7 +60,7 @@ def run_watch(rng, app, seconds=WATCH):
         is_seen = any(it.seen_after <= now - it.start < it.seconds for it in app.outages)
         crashes, suffered = divmod(suffered + LOOK, app.life) if is_out else (0, 0)
         requests = draw_requests(rng, LOOK * app.rate, app.share if is_out else app.usual_share)
-        signs = add_reading(signs, Reading(int(crashes), 0, requests, is_seen), usual, now)
+        signs = add_reading(signs, WatchReading(int(crashes), 0, requests, is_seen), usual, now)
         if found := find_harm(signs, usual):
             return found[0], now
     return None, now

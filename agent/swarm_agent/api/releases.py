@@ -18,8 +18,8 @@ from swarm_agent.model.stack.releases import (
     Release,
     ReleasePhase,
     ReleaseResult,
-    Step,
     StepAction,
+    StepSpec,
     Submission,
 )
 from swarm_agent.store.view import Change
@@ -69,7 +69,7 @@ async def _accept(context: Context, request: Submission, grant: Grant | None) ->
     return release
 
 
-def _require_rights(context: Context, steps: list[Step]) -> None:
+def _require_rights(context: Context, steps: list[StepSpec]) -> None:
     """Refuse a key's release before its first change, if a later one would be refused. Raises Forbidden."""
     changes = [proposal for step in steps if (proposal := _to_proposal(step))] if context.key is not None else []
     for rejection in list_rejections(context, Proposals(changes=changes)):
@@ -77,7 +77,7 @@ def _require_rights(context: Context, steps: list[Step]) -> None:
             raise Forbidden(f"{rejection.message}; nothing was changed")
 
 
-def _to_proposal(step: Step) -> Proposal | None:
+def _to_proposal(step: StepSpec) -> Proposal | None:
     if step.action is StepAction.REVIVE:
         return Proposal(revive=KeptBlob(kind=step.kind, id=step.target, name=step.name))
     if step.action is StepAction.REMOVE and step.kind == "service":

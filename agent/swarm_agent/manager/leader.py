@@ -39,7 +39,7 @@ from .proofs.loop import ProofLoop
 from .raft_roster import RaftRoster
 from .reconcile.key_loop import Clock
 from .reconcile.single_loop import BackgroundLoop
-from .releases.look import Surroundings
+from .releases.look import LeaderParts
 from .releases.loop import ReleaseLoop
 from .root_rotation import RootRotation
 from .routes import answer_check_orders
@@ -95,7 +95,7 @@ class Leader:
         self.dispatcher = Dispatcher(
             store, clock=clock, liveness=liveness, gossip_port=gossip_port, feeds=FEEDS, booting_until=booting_until
         )
-        around = Surroundings(rng, self.dispatcher.reports, gossip_port, liveness)
+        around = LeaderParts(rng, self.dispatcher.reports, gossip_port, liveness)
         # Tasks pass through the loops in this order. Only the first must start before the others.
         self._loops: list[BackgroundLoop | Orchestrator] = [
             ClockRepair(store, clock=clock, restart=restart),

@@ -26,7 +26,7 @@ from swarm_agent.identity.settings import Settings
 from swarm_agent.manager.control.cluster import complete_spec
 from swarm_agent.manager.events import History
 from swarm_agent.manager.feeds import HostReports
-from swarm_agent.manager.releases.look import Surroundings
+from swarm_agent.manager.releases.look import LeaderParts
 from swarm_agent.manager.releases.loop import ReleaseLoop
 from swarm_agent.model import errors
 from swarm_agent.model.errors import Conflict, Unauthorized, Unavailable
@@ -128,7 +128,7 @@ class SmallNode:
         """Run the one control loop without which no command can change a stack."""
         await self.stop_releases()
         if self.role is not None and self.api_socket:
-            around = Surroundings(random.SystemRandom(), HostReports(), self.role.gossip_port, self.role.liveness)
+            around = LeaderParts(random.SystemRandom(), HostReports(), self.role.gossip_port, self.role.liveness)
             self.releases = ReleaseLoop(self.role.store, around, clock=time.time_ns, api_socket=self.api_socket)
             await self.releases.start()
 

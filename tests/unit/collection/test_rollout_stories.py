@@ -14,7 +14,7 @@ from swarm_agent.manager.control.cluster import complete_spec
 from swarm_agent.manager.feeds import HostReports
 from swarm_agent.manager.orchestrator.tasks import new_task
 from swarm_agent.manager.releases import arrival, loop, quotes
-from swarm_agent.manager.releases.look import Surroundings
+from swarm_agent.manager.releases.look import LeaderParts
 from swarm_agent.manager.releases.readiness import Readiness
 from swarm_agent.manager.releases.sight import to_json
 from swarm_agent.manager.routes.site_checks import SiteChecks
@@ -108,7 +108,7 @@ class Stage:
         )
         await arrival.receive(self.store, submission, None)
         await arrival.open_release(self.store, submission, self._rng)
-        around = Surroundings(self._rng, HostReports(), 7946, lambda _node: True)
+        around = LeaderParts(self._rng, HostReports(), 7946, lambda _node: True)
         releases = loop.ReleaseLoop(self.store, around, clock=virtual_time.clock, api_socket="")
         await releases.start()
         while not (release := self.store.view().get(Release, "r")).result:

@@ -28,8 +28,8 @@ from swarm_agent.model.stack.releases import (
     Release,
     ReleasePhase,
     ReleaseStep,
-    Step,
     StepAction,
+    StepSpec,
     Submission,
 )
 from swarm_agent.model.volume.project_folders import images_of
@@ -74,7 +74,7 @@ def check_submission(request: Submission) -> None:
         _check_step(request.stack, step)
 
 
-def _check_step(stack: str, step: Step) -> None:
+def _check_step(stack: str, step: StepSpec) -> None:
     kinds = _PAYLOADS.get(step.action)
     if kinds and (step.kind not in kinds or getattr(step, step.kind) is None):
         raise BadRequest(f"the step {step.action} needs the spec of a {' or '.join(kinds)}")
@@ -132,7 +132,7 @@ def _find_arriving(view: Reader, id_: str) -> Release:
     return release
 
 
-def _store_step(tx: Tx, id_: str, position: int, step: Step) -> None:
+def _store_step(tx: Tx, id_: str, position: int, step: StepSpec) -> None:
     records.put_step(tx, _find_arriving(tx, id_), 0, position, step)
 
 

@@ -14,10 +14,10 @@ from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
 
 from . import errands, records, watching
-from .look import Decision, Look, Write, go_on, with_notice
+from .look import Look, NextMove, Write, go_on, with_notice
 
 
-def close(look: Look) -> Decision:
+def close(look: Look) -> NextMove:
     release, ending = look.release, look.release.ending or Ending()
     steps = records.list_steps(look.view, release, look.attempt.batch) if release.removes else []
     removals = [it for it in steps if it.step.action is StepAction.REMOVE and it.step.kind != "service"]
@@ -30,12 +30,12 @@ def close(look: Look) -> Decision:
                 return go_on(failed, ReleasePhase.CLOSING)
             errand = errands.skip(stored, f"{stored.step.kind} {stored.step.name} stays: {failure}")
         look.memory.excused = errands.list_waits(look, stored)
-        return Decision(
+        return NextMove(
             steps={stored.id: errand.write} if errand.write else {}, news=with_notice(release, errand.notice)
         )
     ending, writes = keep_services(look.view, look.entry, ending) if release.entry_id else (ending, [])
     seconds = watching.choose_seconds(look) if ending.result is DeploymentResult.SUCCEEDED else 0
-    return Decision(preparations=writes, transition=partial(_finish, release=release, ending=ending, seconds=seconds))
+    return NextMove(preparations=writes, transition=partial(_finish, release=release, ending=ending, seconds=seconds))
 
 
 def keep_services(view: Reader, entry: Deployment, ending: Ending) -> tuple[Ending, list[Write]]:

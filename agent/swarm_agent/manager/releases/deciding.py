@@ -25,8 +25,8 @@ from swarm_agent.model.stack.releases import (
     Purpose,
     Release,
     ReleasePhase,
-    Step,
     StepAction,
+    StepSpec,
     WayBack,
 )
 from swarm_client.api.errors import ClientError
@@ -44,7 +44,7 @@ from swarm_client.rules.words import to_one_line
 
 from . import records
 from .inquiry import plan_inquiry
-from .look import Decision, HostFacts, Look, go_on, with_attempt, with_notice
+from .look import HostFindings, Look, NextMove, go_on, with_attempt, with_notice
 from .sight import read_state, to_json
 from .way_back import Specs, Versions, describe_proxy_restart
 
@@ -83,7 +83,7 @@ def _is_better(forward: Attempt, back: Attempt) -> bool:
     return _site_works(forward) or (_is_down(back) and may_serve) or has_broken_down
 
 
-def decide(look: Look) -> Decision:
+def decide(look: Look) -> NextMove:
     """Return the release's next attempt, or its end."""
     release, attempt = look.release, look.attempt
     if release.purpose not in (Purpose.DEPLOY, Purpose.ROLLBACK):
@@ -97,8 +97,8 @@ def decide(look: Look) -> Decision:
     inquiry, facts = plan_inquiry(look, versions.state, versions.list_candidates()), look.memory.facts
     is_silent = facts is not None and any(it.error for it in facts.volume_files.values()) and look.waited < SILENCE
     if inquiry is not None and (facts is None or is_silent):
-        return Decision(inquiry=inquiry)
-    facts = facts or HostFacts()
+        return NextMove(inquiry=inquiry)
+    facts = facts or HostFindings()
     state = dataclasses.replace(versions.state, written=facts.written, volume_files=facts.volume_files)
     judge = _Judge(Versions(look, state), replace(release, quotes=release.quotes or facts.quotes))
     return judge.check_files() if is_good else judge.choose()
@@ -112,14 +112,14 @@ def _list_merged_volumes(look: Look) -> dict[str, tuple[str, str]]:
     return merges.collect_wanted_versions([to_json(it.step.service or it.former_spec) for it in followed])
 
 
-def _close(release: Release, ending: Ending, *, removes: bool) -> Decision:
+def _close(release: Release, ending: Ending, *, removes: bool) -> NextMove:
     first = release.attempts[0]
     ending = replace(ending, reason=to_one_line(release.cause.partition("\n")[0], records.LONGEST_REASON))
     release = replace(release, ending=ending, removes=removes, progress=first.progress or release.progress)
     return go_on(release, ReleasePhase.CLOSING)
 
 
-def _succeed(look: Look, release: Release) -> Decision:
+def _succeed(look: Look, release: Release) -> NextMove:
     result = DeploymentResult.SUCCEEDED if release.terms.waits else DeploymentResult.SUBMITTED
     result = DeploymentResult.REMOVED if release.purpose is Purpose.REMOVE else result
     doubts = [] if _site_works(look.attempt) else look.attempt.site_lines
@@ -127,15 +127,15 @@ def _succeed(look: Look, release: Release) -> Decision:
     return _close(release, Ending(result=result, failed_images=release.terms.failed_images), removes=True)
 
 
-def _end_plain_release(look: Look) -> Decision:
+def _end_plain_release(look: Look) -> NextMove:
     """Nothing goes back after a stack file, a removal, a restart or a change of replicas."""
     release, attempt = look.release, look.attempt
     if not attempt.cause:
         return _succeed(look, release)
     if look.memory.facts is None and (inquiry := plan_inquiry(look, read_state(look.view, release), [])):
-        return Decision(inquiry=inquiry)
+        return NextMove(inquiry=inquiry)
     is_whole = release.purpose is Purpose.STACK_FILE and history.was_whole(look.view, look.entry)
-    quotes = (look.memory.facts or HostFacts()).quotes
+    quotes = (look.memory.facts or HostFindings()).quotes
     release = replace(release, cause=attempt.cause, quotes=quotes, report=attempt.versions)
     ending = Ending(whole=is_whole, failed_images=release.terms.failed_images)
     return _close(release, ending, removes=release.purpose is Purpose.STACK_FILE)
@@ -150,14 +150,14 @@ class _Judge:
         self._backs = [it for it in release.attempts if it.direction is Direction.BACK]
         self._forwards = sum(it.direction is Direction.FORWARD for it in release.attempts)
 
-    def check_files(self) -> Decision:
+    def check_files(self) -> NextMove:
         """Fail a deployment whose merged folders lack its files, as when a task changed one while it stopped."""
         if missing := list(merges.describe_missing_files(_list_merged_volumes(self._look), self._state)):
             cause = "\n".join(["the services run, but not with all files of the project", *missing])
             return go_on(with_attempt(self._release, cause=cause), ReleasePhase.DECIDING)
         return _succeed(self._look, self._release)
 
-    def choose(self) -> Decision:
+    def choose(self) -> NextMove:
         last = self._last
         if (
             last.has_new_address
@@ -175,15 +175,15 @@ class _Judge:
             lines = [*self._first.versions, f"cannot roll back the release: {refusal}", advice]
             return self._fail(lines, Ending(whole=False))
 
-    def _begin(self, plan: Plan, release: Release, notice: str) -> Decision:
+    def _begin(self, plan: Plan, release: Release, notice: str) -> NextMove:
         """Store the steps of the release's last attempt, and carry them out."""
         batch, logins = release.batch + 1, self._choose_logins(release.attempts[-1])
-        steps = [msgspec.convert(step, Step) for step, _change in list_steps(self._state.stack, plan, logins)]
+        steps = [msgspec.convert(step, StepSpec) for step, _change in list_steps(self._state.stack, plan, logins)]
         store = partial(records.put_step, release=release, batch=batch)
         writes = [partial(store, position=position, step=step) for position, step in enumerate(steps)]
         release = replace(with_notice(release, notice), batch=batch)
         transition = partial(records.begin_batch, release=release, length=len(steps))
-        return Decision(preparations=writes, transition=transition)
+        return NextMove(preparations=writes, transition=transition)
 
     def _choose_logins(self, attempt: Attempt) -> dict[str, str]:
         """Return the registry login of each service in the version that an attempt brings."""
@@ -191,7 +191,7 @@ class _Judge:
         is_submitted = (attempt.direction is Direction.BACK) == (self._release.purpose is Purpose.ROLLBACK)
         return {it.step.name: (is_submitted and it.step.registry_auth) or it.former_auth for it in steps}
 
-    def _attempt(self, direction: Direction, plan: Plan, notice: str, restores_former: bool) -> Decision:
+    def _attempt(self, direction: Direction, plan: Plan, notice: str, restores_former: bool) -> NextMove:
         attempt = Attempt(
             direction=direction,
             restores_former=restores_former,
@@ -202,12 +202,12 @@ class _Judge:
         attempt = replace(attempt, batch=self._release.batch + 1)
         return self._begin(plan, replace(self._release, attempts=[*self._release.attempts, attempt]), notice)
 
-    def _restart_proxies(self) -> Decision:
+    def _restart_proxies(self) -> NextMove:
         plan = self._versions.plan_proxy_restart()
         lines = [describe_proxy_restart(plan.services)] if plan.services else []
         return self._begin(plan, with_attempt(self._release, has_restarted=True, site=None, site_lines=lines), "")
 
-    def _fail(self, report: Sequence[str], ending: Ending, *, removes: bool = False, cause: str = "") -> Decision:
+    def _fail(self, report: Sequence[str], ending: Ending, *, removes: bool = False, cause: str = "") -> NextMove:
         lines = [*self._first.withdrawn, *report]
         release = replace(self._release, cause=cause or self._first.cause, report=lines)
         if release.purpose is Purpose.DEPLOY:
@@ -224,7 +224,7 @@ class _Judge:
         culprit = self._state.to_full_name(self._first.culprit)
         return [] if not self._first.culprit else [new[culprit]] if culprit in new else sorted(set(new.values()))
 
-    def _choose_for_deployment(self) -> Decision:
+    def _choose_for_deployment(self) -> NextMove:
         back = self._release.way_back
         if back is None and (not self._release.terms.may_undo or self._versions.good is None):
             return self._fail(self._first.versions, Ending(whole=True))
@@ -242,13 +242,13 @@ class _Judge:
             return self._go_back("The newer version is no better. Rolling back again.")
         return self._end_return(back)
 
-    def _go_back(self, notice: str) -> Decision:
+    def _go_back(self, notice: str) -> NextMove:
         plan, way_back = self._versions.plan_return(self._first)
         self._release = replace(self._release, way_back=way_back)
         notice = notice if plan.changes or plan.needs else ""
         return self._attempt(Direction.BACK, plan, notice, restores_former=not self._versions.returns_to_kept)
 
-    def _go_forward(self, specs: Specs, spared: Sequence[str]) -> Decision:
+    def _go_forward(self, specs: Specs, spared: Sequence[str]) -> NextMove:
         if self._forwards:  # the last attempt may have brought a newer image than this version has
             spared = [*spared, *self._versions.list_downgraded(specs.values())]
         plan = self._versions.plan_version(specs, spared, is_urgent=True)
@@ -269,7 +269,7 @@ class _Judge:
             *forward.site_lines,
         ]
 
-    def _end_return(self, back: WayBack) -> Decision:
+    def _end_return(self, back: WayBack) -> NextMove:
         last, present = self._last, {name: it["Spec"]["TaskTemplate"] for name, it in self._state.services.items()}
         if last.cause:
             sent = {name: spec["TaskTemplate"] for name, spec in self._versions.declared.items()}
@@ -295,7 +295,7 @@ class _Judge:
         lines = [*back.report, *([] if _site_works(last) else back.data_advice), *last.site_lines]
         return self._fail(lines, Ending(whole=True, aftermath=None if is_seen else Aftermath.DOWN), removes=True)
 
-    def _choose_for_rollback(self) -> Decision:
+    def _choose_for_rollback(self) -> NextMove:
         versions, spared = self._versions, self._release.terms.spared
         if self._last.direction is Direction.FORWARD and _is_better(self._last, self._first):
             return self._end_undone_rollback()
@@ -358,7 +358,7 @@ class _Judge:
             advise_data_restore(self._state.history, number, self._state.volumes) if _is_refuted(first) else []
         )
 
-    def _end_undone_rollback(self) -> Decision:
+    def _end_undone_rollback(self) -> NextMove:
         first, forward = self._first, self._last
         hint = "To keep the old version although the site fails, give the rollback that deployment's number."
         advice = self._advise_forward() if forward.cause else [hint] if self._release.terms.may_undo else []
@@ -370,7 +370,7 @@ class _Judge:
         cause = "the rollback is undone" + (f": {first.cause}" if first.cause else "")
         return self._fail(lines, replace(ending, aftermath=Aftermath.FORWARD if is_refuted else None), cause=cause)
 
-    def _end_failed_rollback(self) -> Decision:
+    def _end_failed_rollback(self) -> NextMove:
         last, advice = self._last, [*self._advise_forward(), *self._advise_data()]
         failed_images = [] if self._release.terms.may_undo else self._release.terms.failed_images
         restores = [it for it in self._look.submitted if it.step.action is StepAction.RESTORE]

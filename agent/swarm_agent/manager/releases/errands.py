@@ -21,7 +21,7 @@ from swarm_agent.model.errors import ClusterError, Conflict
 from swarm_agent.model.objects import Config, Network, Node, Secret, Service, Task
 from swarm_agent.model.specs import ServiceSpec
 from swarm_agent.model.stack.deployments import DeploymentBackup
-from swarm_agent.model.stack.releases import Mark, ReleaseStep, Step, StepAction
+from swarm_agent.model.stack.releases import Mark, ReleaseStep, StepAction, StepSpec
 from swarm_agent.model.times import SECOND
 from swarm_agent.model.volume.volume_api import AdoptRequest
 from swarm_agent.store.tx import Tx
@@ -92,7 +92,7 @@ def _change(tx: Tx, look: Look, stored: ReleaseStep) -> None:
     _mark(tx, replace(stored, mark=mark, step=replace(step, service=service.spec, target=service.id)))
 
 
-def _change_object(tx: Tx, look: Look, step: Step) -> None:
+def _change_object(tx: Tx, look: Look, step: StepSpec) -> None:
     rng, spec = look.around.rng, step.secret or step.config
     if step.network is not None:
         networks.create_network(tx, step.network, rng)

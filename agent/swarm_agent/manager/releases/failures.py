@@ -39,7 +39,7 @@ _LEFT = (
 
 
 @dataclass(frozen=True)
-class Failure:
+class ServiceFailure:
     """The last look at an attempt, by the services' names in the file. `tasks` have the newest spec."""
 
     due: dict[str, ReleaseStep]
@@ -49,7 +49,7 @@ class Failure:
     withdraws: bool
 
 
-def end_attempt(tx: Tx, release: Release, failure: Failure) -> None:
+def end_attempt(tx: Tx, release: Release, failure: ServiceFailure) -> None:
     """Store the failure of the release's last attempt, and go on to the phase "deciding"."""
     attempt = release.attempts[-1]
     cause, culprit = attempt.cause, release.to_full_name(attempt.culprit)
@@ -74,7 +74,7 @@ def _find_own_service(tx: Tx, stored: ReleaseStep) -> Service | None:
     return service if is_sent and service and spec and service.spec.task_template == spec.task_template else None
 
 
-def _undo_paused_updates(tx: Tx, release: Release, failure: Failure) -> list[str]:
+def _undo_paused_updates(tx: Tx, release: Release, failure: ServiceFailure) -> list[str]:
     """Give the services whose update has failed their previous spec, unless that would do harm. Return their names.
 
     The orchestrator only pauses the updates of an open release. This needs no host, so no visitor waits for one."""
@@ -141,7 +141,7 @@ def _withdraw_tasks(tx: Tx, stored: ReleaseStep, tasks: list[schema.Task]) -> st
     return f"was scaled to {replicas}, {_FREED}"
 
 
-def _describe_versions(tx: Tx, release: Release, failure: Failure, withdrawn: dict[str, str]) -> list[str]:
+def _describe_versions(tx: Tx, release: Release, failure: ServiceFailure, withdrawn: dict[str, str]) -> list[str]:
     """Say which version each service has."""
     groups: dict[str, list[str]] = {}
     old = []

@@ -19,7 +19,7 @@ from swarm_client.deploy.state import State
 from swarm_client.rules.reasons import counts_requests
 
 from . import quotes
-from .look import HostFacts, Look
+from .look import HostFindings, Look
 from .sight import to_json
 
 _MOST_LINES, _LONGEST_LINE = 200, 1000  # the quotes are stored
@@ -27,7 +27,7 @@ _MOST_LINES, _LONGEST_LINE = 200, 1000  # the quotes are stored
 Quote = Callable[[Client], list[str]]
 
 
-def plan_inquiry(look: Look, state: State, specs: list[ServiceSpec]) -> Callable[[Client], HostFacts] | None:
+def plan_inquiry(look: Look, state: State, specs: list[ServiceSpec]) -> Callable[[Client], HostFindings] | None:
     """Return the questions before a decision about these specs; None if the store is enough."""
     is_explained = look.attempt.culprit and len(look.release.attempts) == 1 and not look.release.quotes
     sources = _list_sources(look, state) if is_explained and look.release.purpose is not Purpose.STACK_FILE else []
@@ -61,12 +61,12 @@ def _list_sources(look: Look, state: State) -> list[Quote]:
     return sources
 
 
-def _ask(state: State, sources: list[Quote], volumes: list[str], client: Client) -> HostFacts:
+def _ask(state: State, sources: list[Quote], volumes: list[str], client: Client) -> HostFindings:
     lines: list[str] = []
     for quote in sources:
         with contextlib.suppress(ClientError):  # the cause stands without them
             lines += quote(client)
-    return HostFacts(
+    return HostFindings(
         quotes=[line[:_LONGEST_LINE] for line in lines[:_MOST_LINES]],
         written=folder_reading.read_written_files(client, state, {}),
         volume_files=folder_reading.read_volume_files(client, state, volumes),

@@ -29,7 +29,7 @@ Write = Callable[[Tx], object]
 
 
 @dataclass(frozen=True)
-class HostFacts:
+class HostFindings:
     """What only the hosts know. `quotes` are from logs, `written` is by task, and `volume_files` by volume."""
 
     quotes: list[str] = field(default_factory=list)
@@ -38,19 +38,19 @@ class HostFacts:
 
 
 @dataclass
-class Memory:
+class LookMemory:
     """What the leader remembers of a release's phase. Losing it only makes a new leader wait longer."""
 
     stopwatch: Stopwatch
     excused: Mapping[str, float] = field(default_factory=dict)  # as for Stopwatch.advance
     refusals: dict[str, ClusterError] = field(default_factory=dict)  # of the last try of each step, by its id
     site: tuple[SiteQuestion, SiteResult] | None = None
-    facts: HostFacts | None = None
+    facts: HostFindings | None = None
     notes: Any = None  # the phase's own
 
 
 @dataclass(frozen=True)
-class Surroundings:
+class LeaderParts:
     """What a leader's releases share. `is_alive`: whether gossip hears a node."""
 
     rng: random.Random
@@ -65,8 +65,8 @@ class Look:
 
     view: Reader
     release: Release
-    memory: Memory
-    around: Surroundings
+    memory: LookMemory
+    around: LeaderParts
     now: float
     stamp: str
 
@@ -104,19 +104,19 @@ class Look:
 
 
 @dataclass(frozen=True)
-class Decision:
+class NextMove:
     """The next step of a release. The leader's loop carries out its parts in this order."""
 
     question: SiteQuestion | None = None  # for the routers
-    inquiry: Callable[[Client], HostFacts] | None = None  # for the hosts
+    inquiry: Callable[[Client], HostFindings] | None = None  # for the hosts
     steps: Mapping[str, Write] = field(default_factory=dict)  # each is a step together with its mark, by the step's id
     preparations: Sequence[Write] = ()  # have no effect without the transition, and may be repeated
     transition: Write | None = None  # to another phase
     news: Release | None = None  # the release with its present progress
 
 
-def go_on(release: Release, phase: ReleasePhase) -> Decision:
-    return Decision(transition=partial(records.enter_phase, release=release, phase=phase))
+def go_on(release: Release, phase: ReleasePhase) -> NextMove:
+    return NextMove(transition=partial(records.enter_phase, release=release, phase=phase))
 
 
 def with_attempt(release: Release, **changes: Any) -> Release:

@@ -26,7 +26,7 @@ from swarm_agent.store.view import Change, Reader
 from swarm_client.api.client import Client
 
 from . import records
-from .look import Decision, HostFacts, Look, Memory, Surroundings, Write
+from .look import HostFindings, LeaderParts, Look, LookMemory, NextMove, Write
 from .phases import PHASES, next_step
 from .stopwatch import Stopwatch
 
@@ -40,7 +40,7 @@ MOST_DEFECTS = 5  # looks in a row that raise, after which a release ends
 REPORT_LIFETIME = 3600 * SECOND
 
 
-class _Refused(Exception):
+class _StepRefused(Exception):
     """A control function has refused a step. Other errors are those of raft."""
 
 
@@ -49,11 +49,11 @@ class ReleaseLoop(SingleLoop):
 
     NAME = "releases"
 
-    def __init__(self, store: Store, around: Surroundings, *, clock: Clock, api_socket: str) -> None:
+    def __init__(self, store: Store, around: LeaderParts, *, clock: Clock, api_socket: str) -> None:
         super().__init__(store, every=600)
-        self._new_driver = partial(_Driver, store, around, clock, api_socket)
+        self._new_driver = partial(_ReleaseDriver, store, around, clock, api_socket)
         self._clock = clock
-        self._drivers: dict[str, _Driver] = {}
+        self._drivers: dict[str, _ReleaseDriver] = {}
 
     def concerns(self, change: Change) -> bool:
         obj = change.new or change.old
@@ -96,16 +96,16 @@ def _list_orphans(view: Reader) -> list[Deployment]:
     return [entry for entry in view.find(Deployment, running="yes") if not view.find(Release, open=entry.stack)]
 
 
-class _Driver(BackgroundLoop):
+class _ReleaseDriver(BackgroundLoop):
     """Carries out one release."""
 
-    def __init__(self, store: Store, around: Surroundings, clock: Clock, api_socket: str, release: Release) -> None:
+    def __init__(self, store: Store, around: LeaderParts, clock: Clock, api_socket: str, release: Release) -> None:
         super().__init__()
         self.NAME, self.stack, self._id = f"release of {release.stack}", release.stack, release.id
         self._store, self._around, self._clock, self._api_socket = store, around, clock, api_socket
         self._site_checks = SiteChecks(store, around.reports)
         self._now: Callable[[], float] = asyncio.get_running_loop().time
-        self._memory, self._memory_key = Memory(Stopwatch({}, 0.0)), ("", 0)
+        self._memory, self._memory_key = LookMemory(Stopwatch({}, 0.0)), ("", 0)
         self._published_at, self._defects = self._now(), 0
 
     async def reconcile(self) -> None:
@@ -130,7 +130,7 @@ class _Driver(BackgroundLoop):
         if (release.phase, release.batch) != self._memory_key:
             log.info("release %s of %s is %s", release.id, release.stack, release.phase)
             self._memory_key = release.phase, release.batch
-            self._memory = Memory(Stopwatch(release.waited, self._now()))
+            self._memory = LookMemory(Stopwatch(release.waited, self._now()))
         self._memory.stopwatch.advance(self._now(), self._memory.excused)
         return Look(self._store.view(), release, self._memory, self._around, self._now(), rfc3339(self._clock()))
 
@@ -141,7 +141,7 @@ class _Driver(BackgroundLoop):
             cause = f"the leader cannot continue the release: {error!r}"
             await self._store.update(lambda tx: records.abort(tx, records.find(tx, self._id), cause))
 
-    async def _carry_out(self, look: Look, decision: Decision) -> None:
+    async def _carry_out(self, look: Look, decision: NextMove) -> None:
         memory = look.memory
         if decision.news is not None and (decision.steps or self._is_worth_publishing(look.release, decision.news)):
             news = replace(decision.news, waited=dict(memory.stopwatch.waited))
@@ -182,11 +182,11 @@ class _Driver(BackgroundLoop):
                 try:
                     write(tx)
                 except ClusterError as refusal:
-                    raise _Refused from refusal
+                    raise _StepRefused from refusal
 
         try:
             await self._store.update(take)
-        except (_Refused, TooLarge) as error:
+        except (_StepRefused, TooLarge) as error:
             refusal = error.__cause__ if isinstance(error.__cause__, ClusterError) else TooLarge()
             is_new, look.memory.refusals[id_] = id_ not in look.memory.refusals, refusal
         else:
@@ -195,15 +195,15 @@ class _Driver(BackgroundLoop):
         if is_new:
             self.wake()
 
-    async def _ask_hosts(self, inquiry: Callable[[Client], HostFacts]) -> HostFacts:
+    async def _ask_hosts(self, inquiry: Callable[[Client], HostFindings]) -> HostFindings:
         try:
             async with asyncio.timeout(INQUIRY):
                 return await ask_in_thread(inquiry, Client(self._api_socket, REQUEST, retry_seconds=REQUEST))
         except TimeoutError:
-            return HostFacts()
+            return HostFindings()
 
 
-async def ask_in_thread(inquiry: Callable[[Client], HostFacts], client: Client) -> HostFacts:
+async def ask_in_thread(inquiry: Callable[[Client], HostFindings], client: Client) -> HostFindings:
     return await asyncio.to_thread(inquiry, client)
 
 

@@ -26,7 +26,7 @@ from swarm_agent.model.stack.releases import Purpose, ReleasePhase, ReleaseResul
 from swarm_agent.model.stack.site_checks import SitePhase, SiteQuestion
 
 from . import closing, deciding, records, rollout, watching
-from .look import Decision, Look, go_on, with_attempt, with_notice
+from .look import Look, NextMove, go_on, with_attempt, with_notice
 
 ARRIVAL = 30.0  # seconds
 SURVEY = 20.0  # seconds for the hosts to report an image, also after an election
@@ -41,19 +41,19 @@ _SITE_WORDS = {
 }
 
 
-def _abort(look: Look, cause: str, result: ReleaseResult = ReleaseResult.FAILED) -> Decision:
-    return Decision(transition=partial(records.abort, release=look.release, cause=cause, result=result))
+def _abort(look: Look, cause: str, result: ReleaseResult = ReleaseResult.FAILED) -> NextMove:
+    return NextMove(transition=partial(records.abort, release=look.release, cause=cause, result=result))
 
 
-def _await_submission(look: Look) -> Decision:
+def _await_submission(look: Look) -> NextMove:
     stopwatch, wait = look.memory.stopwatch, f"after step {len(look.submitted)}"
     look.memory.excused = {wait: ARRIVAL}
     if stopwatch.read(wait) >= ARRIVAL:
         return _abort(look, "the release has not arrived whole; nothing was changed", ReleaseResult.DROPPED)
-    return Decision(news=look.release)
+    return NextMove(news=look.release)
 
 
-def _prepare(look: Look) -> Decision:
+def _prepare(look: Look) -> NextMove:
     release = look.release
     if look.cancellation:
         return _abort(look, f"{look.cancellation}; nothing was changed")
@@ -69,11 +69,11 @@ def _prepare(look: Look) -> Decision:
             cause = f"no second host has the image {name} after {look.waited:.0f} s ({copies.reason or copies.state})"
             return _abort(look, f"{cause}; nothing was changed. See `swarm image copies`.")
         notice = f"Waiting until a second host has the image {name}." if look.waited > PATIENCE else ""
-        return Decision(question, news=with_notice(release, notice))
-    return Decision(question, news=release) if question else go_on(release, ReleasePhase.CHANGING)
+        return NextMove(question, news=with_notice(release, notice))
+    return NextMove(question, news=release) if question else go_on(release, ReleasePhase.CHANGING)
 
 
-def _check_site(look: Look) -> Decision:
+def _check_site(look: Look) -> NextMove:
     """Compare the site with its baseline. Each batch has its own round, after the two of the submitted deployment."""
     release, attempt = look.release, look.attempt
     question = SiteQuestion(SitePhase.AFTER, round=release.batch + 2)
@@ -81,37 +81,37 @@ def _check_site(look: Look) -> Decision:
     seconds = max(SITE_SECONDS, release.terms.timeout if release.purpose is Purpose.ROLLBACK else 0)
     seconds = PROXY_SECONDS if attempt.has_new_address and not attempt.has_restarted else seconds
     if result.state is CheckState.CHECKING and look.waited < seconds:
-        return Decision(question, news=release)
+        return NextMove(question, news=release)
     lines = [f"{_SITE_WORDS[result.state]}: {result.evidence}"] if result.evidence else []
     release = with_attempt(release, site=result, site_lines=[*attempt.site_lines, *lines])
     return go_on(release, ReleasePhase.DECIDING)
 
 
-class Rule(NamedTuple):
+class PhaseRule(NamedTuple):
     """`period`: the seconds between two looks while nothing happens."""
 
-    decide: Callable[[Look], Decision]
+    decide: Callable[[Look], NextMove]
     period: float
 
 
 PHASES = {
-    ReleasePhase.ARRIVING: Rule(_await_submission, 1.0),
-    ReleasePhase.PREPARING: Rule(_prepare, 0.05),
-    ReleasePhase.CHANGING: Rule(rollout.change_services, 0.15),
-    ReleasePhase.CHECKING: Rule(_check_site, 0.1),
-    ReleasePhase.DECIDING: Rule(deciding.decide, 1.0),
-    ReleasePhase.CLOSING: Rule(closing.close, 0.2),
-    ReleasePhase.WATCHING: Rule(watching.watch, 2.0),
+    ReleasePhase.ARRIVING: PhaseRule(_await_submission, 1.0),
+    ReleasePhase.PREPARING: PhaseRule(_prepare, 0.05),
+    ReleasePhase.CHANGING: PhaseRule(rollout.change_services, 0.15),
+    ReleasePhase.CHECKING: PhaseRule(_check_site, 0.1),
+    ReleasePhase.DECIDING: PhaseRule(deciding.decide, 1.0),
+    ReleasePhase.CLOSING: PhaseRule(closing.close, 0.2),
+    ReleasePhase.WATCHING: PhaseRule(watching.watch, 2.0),
 }
 
 
-def next_step(look: Look) -> Decision:
+def next_step(look: Look) -> NextMove:
     """Return what a release that has not ended needs now."""
     if look.release.entry_id and not look.entry.id:  # as with the removal of a preview
         is_open = look.release.is_open
         return (
             _abort(look, "the stack was removed")
             if is_open
-            else Decision(transition=partial(records.end, release=look.release))
+            else NextMove(transition=partial(records.end, release=look.release))
         )
     return PHASES[look.release.phase].decide(look)

@@ -18,8 +18,8 @@ from swarm_agent.model.stack.releases import (
     ReleasePhase,
     ReleaseResult,
     ReleaseStep,
-    Step,
     StepAction,
+    StepSpec,
 )
 from swarm_agent.model.states import TaskState
 from swarm_agent.store.tx import Tx
@@ -56,7 +56,7 @@ def is_rewritten(steps: Iterable[ReleaseStep]) -> bool:
     return any(it.step.action is StepAction.RESTORE and it.mark is not Mark.WAITING for it in steps)
 
 
-def put_step(tx: Tx, release: Release, batch: int, position: int, step: Step) -> None:
+def put_step(tx: Tx, release: Release, batch: int, position: int, step: StepSpec) -> None:
     """Store a step, with what its service is like now. It replaces a step that an earlier leader has planned."""
     stored = ReleaseStep(
         id=f"{release.id}.{batch}.{position}", release_id=release.id, batch=batch, position=position, step=step

@@ -33,7 +33,7 @@ from swarm_client.rules.remedies import advise_commands
 
 from . import errands, failures, readiness
 from .errands import StepFailed
-from .look import Decision, Look, Write, go_on, with_attempt, with_notice
+from .look import Look, NextMove, Write, go_on, with_attempt, with_notice
 from .readiness import Convergence, Readiness
 from .sight import Sight, to_json
 
@@ -72,7 +72,7 @@ def publish(statuses: dict[str, Status]) -> list[ServiceProgress]:
     ]
 
 
-def change_services(look: Look) -> Decision:
+def change_services(look: Look) -> NextMove:
     """Return the next steps, or the end of the phase."""
     rollout = Rollout(look)
     try:
@@ -110,7 +110,7 @@ class Rollout:
         self._question: SiteQuestion | None = None
         self._site_line: dict[str, Status] = {}
 
-    def advance(self) -> Decision:
+    def advance(self) -> NextMove:
         """Raises StepFailed."""
         if self._look.cancellation:
             return self._cancel()
@@ -151,14 +151,14 @@ class Rollout:
         self._release = with_notice(self._release, errand.notice)
         return errand.text
 
-    def _continue(self, is_shown: bool = True) -> Decision:
+    def _continue(self, is_shown: bool = True) -> NextMove:
         self._look.memory.excused = self._excused
-        return Decision(self._question, steps=self._writes, news=self._with_progress() if is_shown else self._release)
+        return NextMove(self._question, steps=self._writes, news=self._with_progress() if is_shown else self._release)
 
     def _with_progress(self) -> Release:
         return structs.replace(self._release, progress=publish(self._statuses | self._site_line))
 
-    def _cancel(self) -> Decision:
+    def _cancel(self) -> NextMove:
         """A migration must end first. Only then does the site show whether the old version can live with it."""
         self._observe_services()
         jobs = [it for it in self._list_awaited_jobs() if it in self._due and it in self._services]
@@ -363,7 +363,7 @@ class Rollout:
             cause += ". The initialisation continues; to wait for it, deploy again with a longer timeout"
         raise ServiceFailed(late, cause)
 
-    def _finish(self) -> Decision:
+    def _finish(self) -> NextMove:
         release = with_attempt(self._with_progress(), progress=publish(self._statuses), may_start_all=True)
         if release.batch == 0 and release.terms.waits:
             release = structs.replace(release, warnings=[*release.warnings, *self._list_doubts()])
@@ -385,7 +385,7 @@ class Rollout:
         site = self._release.attempts[-1].site
         return lines + ([f"check that the site works: {site.evidence}"] if site and site.doubtful else [])
 
-    def fail(self, culprit: str, cause: str) -> Decision:
+    def fail(self, culprit: str, cause: str) -> NextMove:
         """End the attempt. Its failed updates are undone in the same transaction."""
         service, status = self._services.get(culprit, {}), self._statuses.get(culprit, Status(FAILED, ""))
         check, judge = answer_check_of(service), self._notes.judges.get(culprit)
@@ -403,10 +403,10 @@ class Rollout:
             foreign=self._foreign,
             progress=publish(self._statuses),
         )
-        failure = failures.Failure(
+        failure = failures.ServiceFailure(
             self._due, self._statuses, self._tasks, self._list_migrations(), self._is_deploying()
         )
-        return Decision(transition=partial(failures.end_attempt, release=release, failure=failure))
+        return NextMove(transition=partial(failures.end_attempt, release=release, failure=failure))
 
 
 def _read_labels(stored: ReleaseStep) -> dict[str, str]:

@@ -29,7 +29,7 @@ from swarm_agent.model.service.ends import CRASHES, EndCause, EndRecord
 from swarm_agent.model.specs import ServiceSpec
 from swarm_agent.model.stack.releases import SITE, Purpose, Release, ReleasePhase, ReleaseResult, StepAction
 from swarm_agent.model.stack.site_checks import Baseline
-from swarm_agent.model.stack.watches import Suspect, Watch
+from swarm_agent.model.stack.watches import ReleaseWatch, WatchedService
 from swarm_agent.model.times import SECOND, seconds_between
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
@@ -40,9 +40,9 @@ from swarm_client.deploy.rollback import find_newer_jobs
 from swarm_client.rules.words import format_age, join_names, to_one_line
 
 from . import records
-from .look import Decision, Look, with_attempt
+from .look import Look, NextMove, with_attempt
 from .sight import read_state
-from .watching_rules import Harm, Reading, add_reading, compare_requests, find_harm, is_watched
+from .watching_rules import Harm, WatchReading, add_reading, compare_requests, find_harm, is_watched
 from .way_back import Versions
 
 SHORTLY = 600  # seconds before a release, in which a crash of the old version makes it a hotfix
@@ -51,10 +51,10 @@ _OWN_CRASHES = CRASHES - {EndCause.SIGNAL, EndCause.ENGINE_LOST}
 
 
 @dataclass
-class _Notes:
+class _WatchNotes:
     """The newest watch, which is stored only now and then, and the last totals by router and service."""
 
-    watch: Watch
+    watch: ReleaseWatch
     totals: dict[tuple[str, str], Tally] = field(default_factory=dict)
 
 
@@ -64,18 +64,18 @@ def choose_seconds(look: Look) -> float:
     return max(map(_read_seconds, _list_changed(look)), default=0.0) if is_recorded else 0.0
 
 
-def watch(look: Look) -> Decision:
+def watch(look: Look) -> NextMove:
     """Return the end of the watch, or what follows from the harm that it has seen."""
     release = look.release
     if release.watch is None:
-        return Decision(transition=partial(records.save, release=replace(release, watch=_begin_watch(look))))
-    ending = Decision(transition=partial(records.end, release=release))
+        return NextMove(transition=partial(records.save, release=replace(release, watch=_begin_watch(look))))
+    ending = NextMove(transition=partial(records.end, release=release))
     if _read_versions(look.view, release.stack) != release.watch.versions:  # a return would undo somebody's change
         return ending
-    notes = look.memory.notes = look.memory.notes or _Notes(release.watch)
+    notes = look.memory.notes = look.memory.notes or _WatchNotes(release.watch)
     suspects = [_follow(look, notes, suspect) for suspect in notes.watch.suspects]
     notes.watch = replace(notes.watch, suspects=suspects)
-    waiting = Decision(news=replace(release, watch=notes.watch))
+    waiting = NextMove(news=replace(release, watch=notes.watch))
     for suspect in suspects:
         if found := find_harm(suspect.signs, suspect.usual or Tally()):
             return waiting if look.view.find(Release, open=release.stack) else _react(look, suspect, *found)
@@ -107,7 +107,7 @@ def _list_changed(look: Look) -> Iterator[Service]:
             yield service
 
 
-def _begin_watch(look: Look) -> Watch:
+def _begin_watch(look: Look) -> ReleaseWatch:
     view, release, baseline = look.view, look.release, look.release.baseline or Baseline()
     changed, suspects, running = {service.id for service in _list_changed(look)}, [], {}
     for service in history.services_of(view, release.stack):
@@ -118,9 +118,9 @@ def _begin_watch(look: Look) -> Watch:
         usual = _recall_requests(baseline, service) if HOST in labels and checks_answers(labels) else None
         if _read_seconds(service) and (is_changed or usual is not None):
             seconds = _read_seconds(service) if is_changed else release.watch_seconds
-            suspects.append(Suspect(service.id, seconds, is_changed, usual, *_count_crashes(view, service)))
+            suspects.append(WatchedService(service.id, seconds, is_changed, usual, *_count_crashes(view, service)))
     absent = sorted(node.id for node in view.all(Node) if evicts_tasks(node))
-    return Watch(suspects, _read_versions(view, release.stack), running, absent, _was_failing(look, suspects))
+    return ReleaseWatch(suspects, _read_versions(view, release.stack), running, absent, _was_failing(look, suspects))
 
 
 def _recall_requests(baseline: Baseline, service: Service) -> Tally:
@@ -129,7 +129,7 @@ def _recall_requests(baseline: Baseline, service: Service) -> Tally:
     return sum((findings.before + findings.old for findings in known), Tally())
 
 
-def _was_failing(look: Look, suspects: list[Suspect]) -> bool:
+def _was_failing(look: Look, suspects: list[WatchedService]) -> bool:
     """Return whether the old version crashed or failed requests shortly before the release. The tasks tell it from a
     failed release before this one, but a crash loop would soon push them out of the store."""
     if any(it.usual and it.usual.failed >= MIN_FAILED and it.usual.share >= MIN_SHARE for it in suspects):
@@ -149,13 +149,13 @@ def _was_failing(look: Look, suspects: list[Suspect]) -> bool:
 # --- one look --------------------------------------------------------------------------------------------------------
 
 
-def _follow(look: Look, notes: _Notes, suspect: Suspect) -> Suspect:
+def _follow(look: Look, notes: _WatchNotes, suspect: WatchedService) -> WatchedService:
     """Return the suspect with what has happened since the last look."""
     service = look.view.get(Service, suspect.service_id)
     if service is None or not is_watched(suspect.signs, suspect.seconds, look.waited):
         return suspect
     crashes, kills = _count_crashes(look.view, service) if suspect.is_changed else (0, 0)
-    reading = Reading(
+    reading = WatchReading(
         crashes=max(crashes - suspect.crashes, 0),  # old records expire
         kills=max(kills - suspect.kills, 0),
         requests=_read_new_requests(look, notes, service),
@@ -184,7 +184,7 @@ def _count_running(view: Reader, service_id: str) -> int:
     return sum(is_live(task) and is_running(task) for task in view.find(Task, service_id=service_id))
 
 
-def _read_new_requests(look: Look, notes: _Notes, service: Service) -> Tally:
+def _read_new_requests(look: Look, notes: _WatchNotes, service: Service) -> Tally:
     """A router's first report only sets its mark, because an earlier leader may have counted those requests."""
     added, order_id = Tally(), name_watch_order(look.release, service.id)
     for node_id, report in look.around.reports.latest(AnswerReport).items():
@@ -195,7 +195,7 @@ def _read_new_requests(look: Look, notes: _Notes, service: Service) -> Tally:
     return added
 
 
-def _is_disturbed(view: Reader, state: Watch, service: Service) -> bool:
+def _is_disturbed(view: Reader, state: ReleaseWatch, service: Service) -> bool:
     """Return whether a host has gone, or a service that this one may need lacks a task."""
     if any(evicts_tasks(node) and node.id not in state.absent_hosts for node in view.all(Node)):
         return True
@@ -224,20 +224,20 @@ def _needs(view: Reader, service: Service, other: Service) -> bool:
 # --- the verdict -----------------------------------------------------------------------------------------------------
 
 
-def _react(look: Look, suspect: Suspect, harm: Harm, since: float) -> Decision:
+def _react(look: Look, suspect: WatchedService, harm: Harm, since: float) -> NextMove:
     release, service = look.release, look.view.get(Service, suspect.service_id) or Service()
     cause = f"service {service.spec.name}: {_describe_harm(look.view, service, suspect, harm, since)}"
     versions = Versions(look, read_state(look.view, release))
     if obstacle := _find_obstacle(versions):
         lines = [to_one_line(text, records.LONGEST_REASON) for text in (cause, f"It stays, because {obstacle}")]
         finding = " ".join([*(f"{line}." for line in lines), *_advise_return(versions)])
-        return Decision(transition=partial(_record_finding, release=release, finding=finding))
+        return NextMove(transition=partial(_record_finding, release=release, finding=finding))
     culprit = release.to_short_name(service.spec.name) if suspect.is_changed else SITE
     failed = with_attempt(release, culprit=culprit, cause=cause, has_bad_answers=harm is Harm.ERRORS)
-    return Decision(transition=partial(fail_release, release=failed))
+    return NextMove(transition=partial(fail_release, release=failed))
 
 
-def _describe_harm(view: Reader, service: Service, suspect: Suspect, harm: Harm, since: float) -> str:
+def _describe_harm(view: Reader, service: Service, suspect: WatchedService, harm: Harm, since: float) -> str:
     when = f"{format_age(since, short=True)} after the release"
     if harm is Harm.ERRORS:
         evidence = compare_requests(suspect.signs.requests, suspect.usual or Tally()).evidence

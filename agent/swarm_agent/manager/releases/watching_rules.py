@@ -25,7 +25,7 @@ REMEMBERED = 600.0  # seconds for which an episode counts; a long watch meets mo
 RECOVERY = 30.0  # seconds that an application gets after a disturbance, and the watch waits for the next episode
 
 
-class Reading(NamedTuple):
+class WatchReading(NamedTuple):
     """What has happened to a service since the last look. `kills` are the crashes at a task's own memory limit."""
 
     crashes: int = 0
@@ -40,7 +40,7 @@ class Harm(enum.Enum):
     ERRORS = enum.auto()
 
 
-def add_reading(signs: Signs, reading: Reading, usual: Tally, now: float) -> Signs:
+def add_reading(signs: Signs, reading: WatchReading, usual: Tally, now: float) -> Signs:
     """Return the signs after one more look. `usual`: the old version's requests."""
     if reading.is_disturbed:  # the cluster notices a lost host later than an application does
         crashes, errors = (

@@ -24,7 +24,7 @@ from swarm_agent.model.specs import ConfigSpec, SecretSpec, ServiceSpec
 from .access import Grant
 from .deployments import Beginning, Ending
 from .site_checks import Baseline, SiteResult
-from .watches import Watch
+from .watches import ReleaseWatch
 
 SITE = "(site)"  # stands for the site check in the place of a service's name
 
@@ -70,7 +70,7 @@ class StepAction(enum.StrEnum):
     REMOVE = "remove"
 
 
-class Step(Object, frozen=True):
+class StepSpec(Object, frozen=True):
     """One change. `name` is the object's name in the cluster, and `target` its id. `needs` and `before` have the
     services' names in the file."""
 
@@ -109,7 +109,7 @@ class ReleaseStep(Stored, frozen=True):
     release_id: str = always(str)
     batch: int = 0  # 0 for the submitted steps
     position: int = 0
-    step: Step = always(lambda: Step(StepAction.FOLLOW))
+    step: StepSpec = always(lambda: StepSpec(StepAction.FOLLOW))
     mark: Mark = Mark.WAITING
     jobs: dict[str, str] = {}  # of a backup or a restore, by volume
     warning: str = ""
@@ -145,7 +145,7 @@ class Submission(Object, frozen=True):
     terms: ReleaseTerms = ReleaseTerms()
     seen_entry: int = 0  # the number of the last entry in the history
     seen_services: dict[str, int] = {}  # the version of each service, by id
-    steps: list[Step] = []
+    steps: list[StepSpec] = []
     first: int = 0  # the position of the first of these steps
     total: int = 0  # steps of all parts
 
@@ -248,7 +248,7 @@ class Release(ReleaseReport, frozen=True):
     ending: Ending | None = None  # for the history, from the phase "closing" on
     removes: bool = False  # that phase removes the objects that only the other version has used
     baseline: Baseline | None = None  # of the site, for a return during the watch
-    watch: Watch | None = None
+    watch: ReleaseWatch | None = None
 
     @property
     def is_open(self) -> bool:

@@ -20,7 +20,7 @@ class Signs(Object, frozen=True):
     calm_at: float = 0.0  # until then, a disturbance excuses everything
 
 
-class Suspect(Object, frozen=True):
+class WatchedService(Object, frozen=True):
     """A watched service. `crashes` and `kills` are the totals of its `EndRecord`s at the last look."""
 
     service_id: str = ""
@@ -32,10 +32,10 @@ class Suspect(Object, frozen=True):
     signs: Signs = Signs()
 
 
-class Watch(Object, frozen=True):
+class ReleaseWatch(Object, frozen=True):
     """The suspects, and the stack as the release has left it."""
 
-    suspects: list[Suspect] = []
+    suspects: list[WatchedService] = []
     versions: dict[str, int] = {}  # of each service's spec, by id
     running: dict[str, int] = {}  # the tasks of each service that is no job, by id
     absent_hosts: list[str] = []  # the ids of those that were down or drained

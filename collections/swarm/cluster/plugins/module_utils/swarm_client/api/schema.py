@@ -1565,7 +1565,7 @@ class StartRecord(TypedDict, total=False):
     Addresses: list[str]
 
 
-class Step(TypedDict, total=False):
+class StepSpec(TypedDict, total=False):
     Action: str
     Kind: str
     Name: str
@@ -1598,7 +1598,7 @@ class Submission(TypedDict, total=False):
     Terms: ReleaseTerms
     SeenEntry: int
     SeenServices: dict[str, int]
-    Steps: list[Step]
+    Steps: list[StepSpec]
     First: int
     Total: int
 

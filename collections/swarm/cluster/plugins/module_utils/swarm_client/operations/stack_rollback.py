@@ -26,7 +26,7 @@ from ..api.schema import (
     ReleaseTerms,
     Service,
     ServiceSpec,
-    Step,
+    StepSpec,
     VolumeRestoreRequest,
 )
 from ..deploy.changes import NO_IMAGE, NOT_APPLIED, Change, DeclareService, Plan
@@ -245,7 +245,7 @@ class StackRollback:
         for restore in self._restores:
             generations = {partner.volumes[0]: partner.generation for partner in restore.plan.partners}
             request = cast(VolumeRestoreRequest, {**restore.request, "PartnerGenerations": generations})
-            first.append((Step(Action="restore", Kind="volume", Name=restore.name, Restore=request), None))
+            first.append((StepSpec(Action="restore", Kind="volume", Name=restore.name, Restore=request), None))
         if stops:  # each of them must start again, also if nothing else about it changes
             stopped = {it.name: {**(it.current or {}), "Spec": it.spec} for it in stops.values()}
             services = [stopped.get(it["Spec"]["Name"], it) for it in self._state.all_services]

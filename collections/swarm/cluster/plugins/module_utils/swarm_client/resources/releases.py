@@ -12,7 +12,7 @@ from typing import Any
 from ..api.client import Client, join_path
 from ..api.errors import ClientError, Kind
 from ..api.polling import poll
-from ..api.schema import ReleaseReport, Step, Submission
+from ..api.schema import ReleaseReport, StepSpec, Submission
 
 PATH = "/swarm-agent/v1/releases"
 SUCCEEDED, FAILED, DROPPED = "succeeded", "failed", "dropped"
@@ -50,7 +50,7 @@ def find_open(client: Client, stack: str) -> ReleaseReport | None:
     return next(filter(is_open, list_releases(client, stack)), None)
 
 
-def _split_steps(steps: list[Step]) -> Iterator[tuple[int, list[Step]]]:
+def _split_steps(steps: list[StepSpec]) -> Iterator[tuple[int, list[StepSpec]]]:
     """Yield the steps in parts that fit a request, each with the position of its first step."""
     first, size = 0, 0
     for position, step in enumerate(steps):

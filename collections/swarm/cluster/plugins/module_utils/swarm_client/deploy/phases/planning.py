@@ -71,11 +71,7 @@ def _require_same_variables(deployment: Deployment) -> None:
     """Raise VariablesChanged if the stored variables have changed since the files were read, as during a wait for
     another release. Their old values must not undo a rotation."""
     stack, digest = deployment.desired.name, deployment.desired.variables.get("digest")
-    if (
-        digest
-        and deployment.access.ask("/swarm")
-        and digest != digest_variables(read_variables(deployment.client, stack))
-    ):
+    if digest and not deployment.access.check and digest != digest_variables(read_variables(deployment.client, stack)):
         raise VariablesChanged(
             f"the stored variables of {stack} have changed since this deployment read them. Nothing was changed; "
             f"deploy again."

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from ...api.schema import Step
+from ...api.schema import StepSpec
 from ...resources import blobs
 from ..changes import BackUp, Change, CreateBlob, CreateNetwork, DeclareService, Plan, RelabelBlob, Remove, Revive
 
-PlannedStep = tuple[Step, "Change | None"]
+PlannedStep = tuple[StepSpec, "Change | None"]
 """A step, and the change that a user has seen for it."""
 
 
@@ -17,8 +17,10 @@ def list_steps(stack: str, plan: Plan, logins: Mapping[str, str]) -> list[Planne
     """Return the steps in the plan's order. `logins` has the registry login of each service, by its full name."""
     ranks = {short: rank for rank, short in enumerate(plan.needs)}
 
-    def place(short: str) -> Step:
-        step = Step(Kind="service", Name=f"{stack}_{short}", Rank=ranks.get(short, 0), Needs=plan.needs.get(short, {}))
+    def place(short: str) -> StepSpec:
+        step = StepSpec(
+            Kind="service", Name=f"{stack}_{short}", Rank=ranks.get(short, 0), Needs=plan.needs.get(short, {})
+        )
         return step | {"MustEnd": short in plan.smoke_tests}
 
     steps: list[PlannedStep] = []
@@ -30,39 +32,41 @@ def list_steps(stack: str, plan: Plan, logins: Mapping[str, str]) -> list[Planne
         elif other := _describe_change(stack, change):
             steps.append((other, change))
     for name, host in plan.adoptions.items() if plan.changes else ():
-        steps.append((Step(Action="adopt", Kind="volume", Name=name, Target=host), None))
+        steps.append((StepSpec(Action="adopt", Kind="volume", Name=name, Target=host), None))
     return steps + [(place(short) | {"Action": "follow"}, None) for short in plan.needs if short not in plan.services]
 
 
 def describe_stop(change: DeclareService) -> PlannedStep:
     """Return the step for a change that gives a service no replicas, and that later steps wait for."""
     target = change.current["ID"] if change.current else ""
-    return Step(Action="stop", Kind="service", Name=change.name, Target=target, Service=change.spec), change
+    return StepSpec(Action="stop", Kind="service", Name=change.name, Target=target, Service=change.spec), change
 
 
-def _describe_change(stack: str, change: Change) -> Step | None:
+def _describe_change(stack: str, change: Change) -> StepSpec | None:
     """A build is no step, because it has happened before."""
     match change:
         case CreateNetwork():
-            return Step(Action="create", Kind="network", Name=change.name, Network=change.request)
+            return StepSpec(Action="create", Kind="network", Name=change.name, Network=change.request)
         case CreateBlob(kind, name, wanted):
             target = change.replaces["ID"] if change.replaces else ""
-            step = Step(Action="create", Kind=kind, Name=name, Target=target)
+            step = StepSpec(Action="create", Kind=kind, Name=name, Target=target)
             return _add_blob(step, blobs.create_request(kind, name, wanted))
         case RelabelBlob(kind, name, found, labels):
-            step = Step(Action="relabel", Kind=kind, Name=name, Target=found["ID"])
+            step = StepSpec(Action="relabel", Kind=kind, Name=name, Target=found["ID"])
             return _add_blob(step, blobs.relabelled(found, labels))
         case Revive():
-            return Step(Action="revive", Kind=change.kind, Name=change.name, Target=change.id)
+            return StepSpec(Action="revive", Kind=change.kind, Name=change.name, Target=change.id)
         case BackUp():
-            step = Step(Action="back-up", Kind="volume", Name=f"{stack}_{change.short}", Volumes=list(change.volumes))
+            step = StepSpec(
+                Action="back-up", Kind="volume", Name=f"{stack}_{change.short}", Volumes=list(change.volumes)
+            )
             return step | {
                 "Before": list(change.before),
                 "Repository": change.repository,
                 "IsLabelled": change.is_labelled,
             }
         case Remove():
-            step = Step(Action="remove", Kind=change.kind, Name=change.name, Target=_read_id(change.found))
+            step = StepSpec(Action="remove", Kind=change.kind, Name=change.name, Target=_read_id(change.found))
             return step | {
                 "Before": list(change.successors),
                 "LeavesData": change.leaves_data,
@@ -71,8 +75,8 @@ def _describe_change(stack: str, change: Change) -> Step | None:
     return None
 
 
-def _add_blob(step: Step, spec: Any) -> Step:
-    return step | (Step(Secret=spec) if step["Kind"] == "secret" else Step(Config=spec))
+def _add_blob(step: StepSpec, spec: Any) -> StepSpec:
+    return step | (StepSpec(Secret=spec) if step["Kind"] == "secret" else StepSpec(Config=spec))
 
 
 def _read_id(found: Mapping[str, object]) -> str:

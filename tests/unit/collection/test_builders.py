@@ -115,14 +115,14 @@ def project(tmp_path, monkeypatch):
 
 
 @pytest.fixture
-def deploy(swarm, project, capsys, monkeypatch):
+def deploy(upgraded, project, capsys, monkeypatch):
     options = deploy_verb.assemble_options
     monkeypatch.setattr(
         deploy_verb, "assemble_options", lambda *given: dataclasses.replace(options(*given), wait=False)
     )
 
     async def run(*arguments, code=0):
-        found = await asyncio.to_thread(main, ["deploy", "--host", f"unix://{swarm.path}", *arguments])
+        found = await asyncio.to_thread(main, ["deploy", "--host", f"unix://{upgraded.path}", *arguments])
         output = "".join(capsys.readouterr())
         assert found == code, output
         return output

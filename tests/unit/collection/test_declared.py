@@ -93,12 +93,12 @@ def find_mounted(door, name, kind="secret"):
 
 @pytest.mark.parametrize("kind", ["secret", "config"])
 @pytest.mark.parametrize("names", [("key_v1", "key_v2", "key"), ("key", "key_v1")])
-async def test_the_plain_name_means_what_was_declared_last(swarm, module, stack, kind, names):  # noqa: F811
+async def test_the_plain_name_means_what_was_declared_last(upgraded, module, stack, kind, names):  # noqa: F811
     for number, name in enumerate(names):
         await module(f"swarm_{kind}", name="key", data=f"value {number}", versioned=name != "key")
         await module("swarm_service", **WEB, **{f"{kind}s": [{"name": "key"}]})
         await stack({"web": {"image": "web:1", f"{kind}s": ["key"]}}, {f"{kind}s": {"key": {"external": True}}})
-        assert find_mounted(swarm, "web", kind) == find_mounted(swarm, "shop_web", kind) == (name, "key")
+        assert find_mounted(upgraded, "web", kind) == find_mounted(upgraded, "shop_web", kind) == (name, "key")
 
 
 async def test_a_label_follows_the_versions_too(upgraded, module):
@@ -194,7 +194,7 @@ async def test_a_switch_of_versioned_takes_effect_or_says_why_not(swarm, module)
     assert "key_v2" in str((await module("swarm_secret", name="key", state="absent"))["warnings"])
 
 
-async def test_a_stack_names_the_lone_service_that_it_replaces(swarm, module, stack):  # noqa: F811
+async def test_a_stack_names_the_lone_service_that_it_replaces(upgraded, module, stack):  # noqa: F811
     await module("swarm_service", **{**WEB, "name": "shop_web"})
     for is_named in (True, False):
         assert ("outside of any stack" in str(await stack({"web": {"image": "web:1"}}))) == is_named

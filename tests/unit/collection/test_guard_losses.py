@@ -6,14 +6,14 @@ import re
 import pytest
 
 from swarm_agent.manager.control.routes import route_owner
+from swarm_agent.manager.releases import errands
 from swarm_agent.manager.releases.readiness import Readiness
-from swarm_client.api.errors import ClientError
+from swarm_agent.model.errors import Conflict
 from swarm_client.deploy.changes import DeclareService, Plan
 from swarm_client.deploy.phases import confirming
 from swarm_client.deploy.progress import FAILED, READY, Status
 from swarm_client.deploy.state import State
 from swarm_client.deploy.traffic import guards
-from swarm_client.resources.service import Services
 from tests.unit.api.release_kit import carry_out
 from tests.unit.collection.test_deploy import command, project, stack
 
@@ -88,15 +88,15 @@ def test_a_guard_that_the_file_turns_off_needs_no_consent(before, after, needs_c
 async def test_a_failed_deployment_names_the_guard_that_is_missing(
     upgraded, project, stack, command, monkeypatch, is_stored
 ):
-    def send_and_fail(*arguments, send=Services.send, **more):
-        if is_stored:
-            send(*arguments, **more)
-        raise ClientError("the update has failed")
+    def refuse_update(*_arguments, **_options):
+        raise Conflict("the update has failed")
 
     (project / "compose.yaml").write_text(OPEN)
     await stack()
     (project / "compose.yaml").write_text(GUARDED)
-    monkeypatch.setattr(Services, "send", send_and_fail)
+    monkeypatch.setattr(Readiness, "compute_status", lambda *_: Status(FAILED, "it ended"))
+    if not is_stored:
+        monkeypatch.setattr(errands, "_declare", refuse_update)
     code, output = await command()
     assert code and ("shop_app still lacks the guard swarm.http.allow at a.test/" in output) != is_stored, output
 

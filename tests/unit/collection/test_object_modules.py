@@ -205,9 +205,9 @@ def stack(module: Module) -> Module:
     return run  # type: ignore[return-value]
 
 
-async def test_a_stack_from_creation_to_removal(swarm: Door, module: Module, stack: Module) -> None:
+async def test_a_stack_from_creation_to_removal(upgraded: Door, module: Module, stack: Module) -> None:
     told = await stack(check=True)
-    assert told["changed"] and await stored(swarm, "/services") == []
+    assert told["changed"] and await stored(upgraded, "/services") == []
     made = await stack()
     assert made["actions"] == [
         "created network shop_back",
@@ -223,26 +223,28 @@ async def test_a_stack_from_creation_to_removal(swarm: Door, module: Module, sta
     gone = await module("swarm_stack", name="shop", state="absent", wait=False)
     assert len(gone["actions"]) == 5
     for path in ("/services", "/secrets"):
-        assert await stored(swarm, path) == []
+        assert await stored(upgraded, path) == []
     assert (await module("swarm_stack", name="shop", state="absent", wait=False))["changed"] is False
 
 
-async def test_options_removed_from_the_file_return_to_their_defaults(swarm: Door, stack: Module) -> None:
+async def test_options_removed_from_the_file_return_to_their_defaults(upgraded: Door, stack: Module) -> None:
     await stack()
     changed = await stack(COMPOSE.replace(", update_config: {parallelism: 2, delay: 5s}", ""))
     assert set(changed["diff"]["after"]["service shop_web"]) == {"update_config.parallelism", "update_config.delay"}
-    spec = next(item for item in await stored(swarm, "/services") if item["Spec"]["Name"] == "shop_web")["Spec"]
+    spec = next(item for item in await stored(upgraded, "/services") if item["Spec"]["Name"] == "shop_web")["Spec"]
     # Zero would mean all at once.
     assert spec["UpdateConfig"]["Parallelism"] == 1
 
 
-async def test_replicas_are_kept_when_the_file_omits_them(swarm: Door, module: Module, stack: Module) -> None:
+async def test_replicas_are_kept_when_the_file_omits_them(upgraded: Door, module: Module, stack: Module) -> None:
     await stack()
     await module("swarm_service", name="shop_web", state="scaled", replicas=7, wait=False)
     assert (await stack(COMPOSE.replace("replicas: 2, ", "")))["changed"] is False
 
 
-async def test_prune_removes_objects_that_are_no_longer_in_the_file(swarm: Door, module: Module, stack: Module) -> None:
+async def test_prune_removes_objects_that_are_no_longer_in_the_file(
+    upgraded: Door, module: Module, stack: Module
+) -> None:
     await stack()
     await module("swarm_service", name="other", image="x", wait=False)
     smaller = "services: {web: {image: 'web:1'}}"
@@ -251,10 +253,10 @@ async def test_prune_removes_objects_that_are_no_longer_in_the_file(swarm: Door,
     pruned = await stack(smaller, prune=True)
     removed = [action for action in pruned["actions"] if action.startswith("removed")]
     assert removed == ["removed service shop_db", "removed secret shop_password", "removed network shop_back"]
-    assert {item["Spec"]["Name"] for item in await stored(swarm, "/services")} == {"shop_web", "other"}
+    assert {item["Spec"]["Name"] for item in await stored(upgraded, "/services")} == {"shop_web", "other"}
 
 
-async def test_changing_a_stack_secret_needs_versioning(swarm: Door, stack: Module) -> None:
+async def test_changing_a_stack_secret_needs_versioning(upgraded: Door, stack: Module) -> None:
     await stack()
     refused = await stack(password="other")
     assert "shop_web" in refused["msg"] and "versioned: true" in refused["msg"]
@@ -265,13 +267,13 @@ async def test_changing_a_stack_secret_needs_versioning(swarm: Door, stack: Modu
     assert "s3cret-two" not in json.dumps(changed) and base64.b64encode(b"s3cret-two").decode() not in json.dumps(
         changed
     )
-    spec = next(item for item in await stored(swarm, "/services") if item["Spec"]["Name"] == "shop_web")["Spec"]
+    spec = next(item for item in await stored(upgraded, "/services") if item["Spec"]["Name"] == "shop_web")["Spec"]
     [reference] = spec["TaskTemplate"]["ContainerSpec"]["Secrets"]
     assert (reference["SecretName"], reference["File"]["Name"]) == ("shop_password_v2", "password")
-    assert [item["Spec"]["Name"] for item in await stored(swarm, "/secrets")] == ["shop_password_v2"]
+    assert [item["Spec"]["Name"] for item in await stored(upgraded, "/secrets")] == ["shop_password_v2"]
 
 
-async def test_external_objects_must_exist(swarm: Door, stack: Module) -> None:
+async def test_external_objects_must_exist(upgraded: Door, stack: Module) -> None:
     text = "services: {web: {image: w, networks: [x]}}\nnetworks: {x: {external: true}}"
     refusal = (await stack(text))["msg"]
     assert "network x" in refusal and "external" in refusal

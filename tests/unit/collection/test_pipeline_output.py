@@ -10,6 +10,7 @@ from swarm_agent.manager.releases.readiness import Readiness
 from swarm_cli import output as printing
 from swarm_cli.main import main
 from swarm_client.deploy.progress import FAILED, READY, UP, WORKING, Status
+from swarm_client.resources import releases
 
 from .test_history import shop  # noqa: F401
 
@@ -65,9 +66,9 @@ async def test_each_failure_gives_a_document(shop, document, monkeypatch):
     monkeypatch.setattr(Readiness, "compute_status", lambda *_: Status(FAILED, "it ended"))
     failed = await document("deploy", code=1)
     assert "it ended" in failed["Error"] and failed["Changed"] and failed["Services"][0]["State"] == "failed"
-    monkeypatch.setattr(Readiness, "compute_status", interrupt)
+    monkeypatch.setattr(releases, "await_news", interrupt)
     stopped = await document("deploy", code=130)
-    assert stopped["Result"] == "interrupted" and "run the command again" in stopped["Error"]
+    assert stopped["Result"] == "interrupted" and "`swarm cancel`" in stopped["Error"]
 
 
 def test_a_log_gets_the_result_of_a_service_and_the_reason_for_a_long_wait(monkeypatch):

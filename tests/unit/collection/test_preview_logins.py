@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 import swarm_client
 from swarm_agent.manager.control import levels
+from swarm_agent.manager.releases import arrival
 from swarm_agent.manager.routes.table import FEED, route_table
 from swarm_agent.model.objects import Network
 from swarm_agent.model.routing.certificates import Issuers
@@ -64,6 +65,7 @@ async def deploy_before_upgrade(shop, monkeypatch):
     """Leave the set-up and the preview `old` as release 0.10 has stored them."""
     with monkeypatch.context() as before:
         before.setattr(levels, "current", lambda _view: OLDEST)
+        before.setattr(arrival, "V0_11", OLDEST)  # the client of that time needed no release
         await shop(SEEDED)
         assert "swarm upgrade" in await shop("deploy --preview old --dry-run", code=1)
         before.setattr("swarm_client.deploy.checks.previews._check_protection", lambda _target: ())
@@ -170,6 +172,7 @@ async def test_an_administrator_decides_for_a_preview_that_runs(shop, ci, monkey
 
 async def test_nothing_new_is_stored_below_level_9(shop, monkeypatch):
     monkeypatch.setattr(levels, "current", lambda _view: OLDEST)
+    monkeypatch.setattr(arrival, "V0_11", OLDEST)  # the client of that time needed no release
     await shop(f"{SEEDED} --isolated")
     await shop("deploy --preview a --allow open:shop--a")
     assert not shop.door.store.view().get(Preview, "shop--a").began_isolated

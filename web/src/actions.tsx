@@ -90,7 +90,7 @@ export function rollBackStack(stack: string, wanted?: number): Action {
     title: `Roll ${stack} back`,
     text: "Planning …",
     button: "Roll back",
-    command: () => `swarm rollback -p ${quote(stack)}${wanted ? ` ${wanted}` : ""}`,
+    command: () => [`swarm rollback -p ${quote(stack)}`, wanted ?? []].flat().join(" "),
     run: () => Promise.reject(new Error("There is no plan.")),
     predict: async () => {
       const { number, about, digest, ...told } = await get<RollbackPlan>(path);

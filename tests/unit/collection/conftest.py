@@ -9,6 +9,7 @@ import io
 import json
 import signal
 import sys
+import time
 from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
 from typing import Any
@@ -18,12 +19,14 @@ import pytest
 from ansible.module_utils.common import warnings
 from ansible.module_utils.testing import patch_module_args
 
+from swarm_agent.api import releases as release_calls
 from swarm_agent.api import surveys
 from swarm_agent.manager.control import levels
 from swarm_agent.model.host.survey import HostSurvey
 from swarm_agent.model.levels import CURRENT, LevelReport
 from swarm_agent.node.introspection import Introspection
 from swarm_agent.rpc.engine_streams import ask_engines
+from swarm_client.resources import releases
 from tests.unit.api.kit import Door, http_engine, open_door
 
 Module = Callable[..., Awaitable[dict[str, Any]]]
@@ -101,3 +104,16 @@ async def upgraded(swarm: Door, monkeypatch: pytest.MonkeyPatch) -> Door:
     monkeypatch.setattr(Introspection, "level", lambda _self: LevelReport(CURRENT, CURRENT))
     await swarm.store.update(lambda tx: levels.raise_to(tx, CURRENT))
     return swarm
+
+
+@pytest.fixture
+def skipped_polls(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Let a client sleep between its questions about a release. The clock does not skip while it awaits an answer."""
+    usual = releases.await_news
+
+    def await_news(client, release):
+        time.sleep(1)
+        return usual(client, release)
+
+    monkeypatch.setattr(release_calls, "LONGEST_WAIT", 0)
+    monkeypatch.setattr(releases, "await_news", await_news)

@@ -5,6 +5,8 @@ import contextlib
 import re
 import shlex
 
+import pytest
+
 from swarm_cli.main import main, parser
 from swarm_cli.verbs import verbs_of
 from tests.docs_commands import FOR_USERS
@@ -28,6 +30,7 @@ def list_advice(text, verbs):
                     yield words
 
 
+@pytest.mark.usefixtures("skipped_polls")  # one command waits for the watch
 async def test_a_deploy_key_may_use_what_the_manual_gives_to_pipelines(ci, capsys):  # noqa: F811
     verbs = verbs_of(parser())
     advice = {line: page for page in FOR_USERS for line in list_advice(page.read_text(), verbs)}

@@ -5,6 +5,8 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 from functools import partial
+from typing import Any
+from urllib.parse import parse_qsl
 
 import pytest
 from playwright.sync_api import Browser, Page, expect
@@ -189,7 +191,12 @@ def test_a_stack_has_its_services_and_deployments(page: Page, host1: Host) -> No
     show(page, "")
     host1.docker(f"service create --detach --name {stack}_worker --label com.docker.stack.namespace={stack} whoami")
     client, history = Client(str(host1.socket())), "/swarm-agent/v1/deployments"
-    submit = partial(submit_release, client.get, client.post, stack)
+
+    def get(target: str) -> Any:
+        path, _, query = target.partition("?")
+        return client.get(path, **dict(parse_qsl(query)))
+
+    submit = partial(submit_release, get, client.post, stack)
     missing = {"Action": "follow", "Kind": "service", "Name": f"{stack}_missing"}
     assert submit(missing, User=SCRIPT, Commit="0123456789ab-dirty")["Result"] == "failed"
     assert submit(Restores=1)["Result"] == "succeeded"

@@ -60,7 +60,7 @@ async def declare(
 
     The response repeats the warning that GET /distribution gave about the image."""
     try:
-        request, warning = await _pin_request(context, may_use)
+        request, warning = await pin_request(context, may_use)
     except SilentEngine:
         raise
     except ClusterError:  # an invalid request or a missing service; the leader words the error
@@ -76,7 +76,7 @@ async def declare(
     return json_response({**body, "Warnings": [*(body.get("Warnings") or ()), warning]}, response.status)
 
 
-async def _pin_request(context: LocalContext, may_use: MayUse | None) -> tuple[Request, str]:
+async def pin_request(context: LocalContext, may_use: MayUse | None) -> tuple[Request, str]:
     """Return the request for the leader, and a warning or "". Raises ClusterError."""
     request, view = context.request, context.node.manager().store.view()
     if request.query.get("rollback") == "previous":

@@ -86,11 +86,16 @@ async def create(ask_cluster: AskCluster, context: LocalContext) -> Response:
         raise Conflict(f"network with name {wanted.name} already exists")
     if not is_swarm_scoped(wanted):
         return await _create_local(context, wanted.driver, manages=view is not None)
+    await require_free_name(context, wanted.name)
+    return await ask_cluster(context)
+
+
+async def require_free_name(context: LocalContext, name: str) -> None:
+    """Raise Conflict if a network of this host's engine has the name of a new one of the cluster."""
     # Services can use the hosts' `bridge` and `host`, so these names are taken. The managers reject `none`.
     # The bridge of a removed overlay does not block its name, although it stays until its last container leaves.
-    if wanted.name != "none" and any(item["Name"] == wanted.name for item in await context.engine.own_networks()):
-        raise Conflict(f"network with name {wanted.name} already exists")
-    return await ask_cluster(context)
+    if name != "none" and any(item["Name"] == name for item in await context.engine.own_networks()):
+        raise Conflict(f"network with name {name} already exists")
 
 
 async def _create_local(context: LocalContext, driver: str, *, manages: bool) -> Response:

@@ -215,6 +215,13 @@ async def test_the_id_of_another_stacks_release_does_not_reveal_its_report(keyed
     assert status == 409 and "blog" not in str(answer)
 
 
+async def test_a_release_gives_a_key_no_image_that_a_single_request_would_not(keyed, admin):
+    step = declare(Image="swarm-build/blog:web")
+    single = await keyed.call("POST", "/services/create", step["Service"])
+    assert single[0] == 403 and await keyed.call("POST", RELEASES, make_submission(admin, step)) == single
+    assert not admin.store.view().all(Release)
+
+
 async def test_a_step_beyond_the_grant_is_refused_before_the_first_change(keyed, admin):
     submission = make_submission(admin, create_secret(), declare(CapabilityAdd=["NET_ADMIN"]))
     status, answer = await keyed.call("POST", RELEASES, submission)

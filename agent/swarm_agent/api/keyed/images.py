@@ -12,13 +12,14 @@ from msgspec.structs import replace
 from swarm_agent.access import images as rules
 from swarm_agent.access.calls import require_stack
 from swarm_agent.access.images import HostCopy, ImageVerdict
-from swarm_agent.api import calls, folder_base, image_pins, image_uploads, images
+from swarm_agent.api import calls, folder_base, image_pins, image_uploads, images, submissions
 from swarm_agent.api.message import Request, Response, Stream, begin_stream, json_response
 from swarm_agent.images.references import ImageInfo, digest_in, find, image_reference, repository
 from swarm_agent.model.errors import BadRequest, Forbidden, NotFound, SilentEngine, concerning, message_of
 from swarm_agent.model.image.images import BuildNote
 from swarm_agent.model.objects import Node
 from swarm_agent.model.specs import ServiceSpec
+from swarm_agent.model.stack.releases import Submission
 from swarm_client.rules.reasons import CHECK_NAME
 
 from .context import KeyedContext, KeyedHandler
@@ -128,10 +129,26 @@ async def distribution(context: KeyedContext) -> Response:
 
 async def declare(context: KeyedContext) -> Response:
     """Create or update a service."""
+    await _require_images(context)
+    return await image_pins.declare(calls.ask_cluster, context, partial(_may_use, context))
+
+
+async def submit_release(context: KeyedContext) -> Response:
+    """The leader checks a step's other rights, but only the engines know who may use an image."""
+
+    async def may_use(request: Request, reference: str) -> bool:
+        return await _may_use(replace(context, request=request), reference)
+
+    for step in (it for it in context.request.json(Submission).steps if it.service is not None):
+        await _require_images(replace(context, request=submissions.to_service_request(context.request, step)))
+    return await submissions.submit(calls.ask_cluster, context, may_use)
+
+
+async def _require_images(context: KeyedContext) -> None:
+    """Raise ImageRefused unless the key may use all images of the request's service."""
     with concerning("Image"):
         for reference in sorted(rules.named_by(context.request.json(ServiceSpec).task_template)):
             await _require(context, reference)
-    return await image_pins.declare(calls.ask_cluster, context, partial(_may_use, context))
 
 
 async def _may_use(context: KeyedContext, reference: str) -> bool:
@@ -248,6 +265,7 @@ async def upload(context: KeyedContext) -> Response:
 HANDLERS: dict[tuple[str, str], KeyedHandler] = {
     ("POST", "/services/create"): declare,
     ("POST", "/services/{id}/update"): declare,
+    ("POST", "/swarm-agent/v1/releases"): submit_release,
     ("GET", "/distribution/{path}/json"): distribution,
     ("POST", "/images/create"): pull,
     ("GET", "/images/{path}/json"): inspect,

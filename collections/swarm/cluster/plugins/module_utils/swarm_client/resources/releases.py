@@ -63,12 +63,14 @@ def _split_steps(steps: list[StepSpec]) -> Iterator[tuple[int, list[StepSpec]]]:
 
 
 def submit(client: Client, submission: Submission) -> ReleaseReport:
-    """Hand a release to the cluster. Raises ClientError."""
+    """Hand a release to the cluster. Only this answer has the warnings about its images. Raises ClientError."""
+    warnings: list[str] = []
     doubt = "The cluster may have got the release. It then carries it out; `swarm history` shows the result."
     for first, steps in _split_steps(submission["Steps"]):
         part = {**submission, "Steps": steps, "First": first, "Total": len(submission["Steps"])}
         release: ReleaseReport = _repeat(lambda part=part: client.post(PATH, part), doubt)  # type: ignore[misc]
-    return release
+        warnings += release["Warnings"]
+    return release | {"Warnings": warnings}
 
 
 def await_news(client: Client, release: ReleaseReport) -> ReleaseReport:

@@ -125,6 +125,7 @@ class Follower:
             Steps=[step for step, _change in steps],
         )
         release = releases.submit(self.client, submission | {"Entry": order.entry} if order.entry else submission)
+        self.outcome.warnings += release["Warnings"]
         return release, [change for _step, change in steps]
 
     def follow(
@@ -156,7 +157,7 @@ class Follower:
         has_gone_back = release["Result"] == releases.FAILED and bool(release["Notices"])
         if release["Progress"] and not has_gone_back:  # else the last progress was that of another version
             self.show(_read_statuses(release))
-        outcome.warnings += release["Warnings"]
+        outcome.warnings += [it for it in release["Warnings"] if it not in outcome.warnings]
         outcome.has_followed = outcome.has_followed or (bool(release["Done"]) and not changes)
         if release["HasBackups"]:
             entries = history.read_history(self.client, self.stack)

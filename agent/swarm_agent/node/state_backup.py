@@ -28,11 +28,13 @@ from swarm_agent.identity.addresses import Resolved
 from swarm_agent.identity.state import SavedState, StateFolder, first_manager
 from swarm_agent.manager.backups import offsite
 from swarm_agent.manager.backups.cluster_state import MIN_SECRET
+from swarm_agent.manager.control import levels, volume_defaults
 from swarm_agent.manager.gossip_keys import KEY_SIZE
 from swarm_agent.manager.previews.removal import begin_removal
 from swarm_agent.model import times
 from swarm_agent.model.backup import restoring
 from swarm_agent.model.errors import BadRequest, FailedPrecondition
+from swarm_agent.model.levels import CURRENT
 from swarm_agent.model.objects import Cluster, Node, NodeDescription
 from swarm_agent.model.specs import NodeSpec
 from swarm_agent.model.stack.previews import Preview
@@ -173,7 +175,10 @@ def give_up_hosts(tx: Tx, node_id: str, progress: str, gossip_key: bytes) -> Non
     """Count all other nodes as down, and mark the restore as unfinished.
 
     The old hosts may run, as during a trial. With their gossip key, the two clusters would mix their routes and names.
+    Their agents no longer hold the feature level back, because a deployment may be needed to bring the images back.
     """
+    levels.raise_to(tx, CURRENT)
+    volume_defaults.store_default(tx)
     for node in tx.all(Node):
         if node.id != node_id:
             tx.update(replace(node, status=replace(node.status, state="down", message="lost before the restore")))

@@ -6,8 +6,10 @@ import pytest
 
 from swarm_agent.identity.keys import NodeKeys
 from swarm_agent.identity.state import SavedState, StateFolder
+from swarm_agent.manager.control import levels
 from swarm_agent.model.backup import restoring
 from swarm_agent.model.errors import BadRequest
+from swarm_agent.model.levels import CURRENT
 from swarm_agent.model.objects import Cluster, ManagerStatus, Node, NodeDescription, Secret
 from swarm_agent.model.session import ManagerPeer
 from swarm_agent.model.specs import NodeSpec, SecretSpec
@@ -117,4 +119,5 @@ async def test_after_the_loss_of_all_hosts_the_old_nodes_are_down_and_share_no_g
     assert {node.id: node.status.state for node in view.all(Node)} == {"m1": "down", "m2": ""}
     [cluster] = view.all(Cluster)
     assert cluster.gossip_keys == ["bmV3IGtleQ=="] and restoring.is_paused(cluster.spec.labels)
+    assert levels.current(view) == CURRENT  # the lost agents would keep everybody from deploying
     await store.close()

@@ -39,7 +39,7 @@ def read_feature_level(client: Client) -> int:
 def require_release(client: Client, level: int, subject: str) -> None:
     """Raise ClientError if the cluster's feature level is too low for `subject`."""
     if read_feature_level(client) < level:
-        remedy = f"upgrade them with {Action.UPGRADE()}"
+        remedy = f"upgrade them with {Action.UPGRADE()}, and remove those that are lost with {Action.REMOVE_HOST()}"
         raise ClientError(f"{subject} needs release {levels.RELEASES[level]} on all hosts", remedy=remedy)
 
 

@@ -16,11 +16,14 @@ CUT_IMPORT = Kind(
     "the service",
     "The deployment would stop a database that still initialises its data.",
 )
+CRASH_LOOP = 2  # failed tasks, after which an import must not block its fix
 
 
 def check_first_imports(state: State, plan: Plan) -> Iterator[Finding]:
     for change in plan.services.values():
-        is_importing = change.current is not None and any(map(is_setting_up, state.list_tasks(change.current)))
+        tasks = state.list_tasks(change.current) if change.current else []
+        crashed = [it["Spec"] for it in tasks if it["Status"]["State"] == "failed"]
+        is_importing = any(is_setting_up(it) and crashed.count(it["Spec"]) < CRASH_LOOP for it in tasks)
         if is_importing and (predict_restart(change) is not Restart.NO or starts_or_stops(change)):
             fact = f"service {change.name} still initialises its data, which a new task would leave incomplete"
             yield Finding(CUT_IMPORT, change.short, fact, "Deploy this change when `swarm status` shows that it runs.")

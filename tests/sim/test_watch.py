@@ -354,6 +354,25 @@ async def test_the_next_release_ends_the_watch(shop):
 
 
 @story()
+async def test_a_command_that_waits_for_the_watch_says_who_has_cut_it_short(shop):
+    await shop.deploy()
+    waiting = asyncio.ensure_future(shop.deploy("--wait-for-watch"))
+    await shop.cluster.until(lambda: shop.entry.number == 2 and shop.is_watched, 100)
+    await asyncio.sleep(30)
+    assert (await shop.type("scale web=3")).code == 0
+    result = await waiting
+    assert result.code == 0 and "the watch of deployment 2 has ended early, because root@" in result.text
+
+
+@story()
+async def test_the_history_has_the_error_of_a_task_that_fails_its_release(shop):
+    await shop.deploy()
+    failing = asyncio.ensure_future(shop.deploy("--timeout 100"))
+    await shop.keep_crashing(60, version=2)
+    assert (await failing).code == 1 and shop.entry.reason.endswith("non-zero exit (1)"), shop.entry.reason
+
+
+@story()
 async def test_a_change_by_another_client_ends_the_watch(shop):
     def relabel(tx):
         service = tx.by_name(Service, "shop_web")

@@ -99,7 +99,7 @@ def _describe_release(view: Reader, release: Release) -> ReleaseRow:
     subject = "The removal" if release.purpose is Purpose.REMOVE else subject
     user = f" by {_bounded(release.user)}" if release.user else ""
     doing, attempts = _PHASES[release.phase], release.attempts
-    if attempts and release.phase is ReleasePhase.CHANGING:
+    if attempts[1:] and release.phase is ReleasePhase.CHANGING:
         doing = _DIRECTIONS.get(attempts[-1].direction, doing)
     cause = attempts[0].cause.partition("\n")[0].rstrip(".") if attempts else ""
     return ReleaseRow(

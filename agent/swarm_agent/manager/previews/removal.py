@@ -11,9 +11,11 @@ from swarm_agent.access.previews import find_owner
 from swarm_agent.manager import history, log_purges
 from swarm_agent.manager.control import maintenance
 from swarm_agent.manager.ends import records as end_records
+from swarm_agent.manager.releases import records as releases
 from swarm_agent.manager.volumes import commands, records
 from swarm_agent.model.objects import Node, Task
 from swarm_agent.model.stack.previews import Preview
+from swarm_agent.model.stack.releases import Release
 from swarm_agent.model.volume.volume_messages import DataOrigin
 from swarm_agent.model.volume.volumes import HostVolumes, Volume, VolumeState
 from swarm_agent.store.tx import Tx
@@ -47,7 +49,9 @@ def begin_removal(tx: Tx, stack: str, rng: random.Random) -> None:
 def finish_removal(tx: Tx, stack: str, rng: random.Random) -> None:
     """Delete the record of a removed preview if nothing of it is left."""
     preview = tx.get(Preview, stack)
-    if preview is not None and preview.is_removed and not _list_volumes(tx, stack) and not list_holders(tx, stack):
+    is_empty = not (_list_volumes(tx, stack) or list_holders(tx, stack) or tx.find(Release, open=stack))
+    if preview is not None and preview.is_removed and is_empty:
+        releases.forget(tx, stack)
         _forget_output(tx, stack, rng)  # the tasks have written more while they stopped
         tx.delete(Preview, stack)
 

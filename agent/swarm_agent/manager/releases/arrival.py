@@ -168,7 +168,7 @@ def _open(tx: Tx, request: Submission, rng: random.Random) -> Release:
     steps = records.list_steps(tx, release, 0)
     if request.entry is not None or any(it.step.action is not StepAction.FOLLOW for it in steps):
         for watched in (it for it in tx.find(Release, stack=release.stack) if it.phase is ReleasePhase.WATCHING):
-            records.end(tx, watched)
+            records.cut_watch_short(tx, watched, release.user)
     earlier = history.of_stack(tx, release.stack)
     release = replace(release, is_resumed=any(it.result in history.UNFINISHED for it in earlier[-1:]))
     if request.entry is not None:

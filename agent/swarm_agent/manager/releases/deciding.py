@@ -114,7 +114,9 @@ def _list_merged_volumes(look: Look) -> dict[str, tuple[str, str]]:
 
 def _close(release: Release, ending: Ending, *, removes: bool) -> NextMove:
     first = release.attempts[0]
-    ending = replace(ending, reason=to_one_line(release.cause.partition("\n")[0], records.LONGEST_REASON))
+    task_errors = [line for line in release.quotes[:1] if line.startswith("task ")]  # log lines may have secrets
+    reason = "; ".join([release.cause.partition("\n")[0], *task_errors])
+    ending = replace(ending, reason=to_one_line(reason, records.LONGEST_REASON))
     release = replace(release, ending=ending, removes=removes, progress=first.progress or release.progress)
     return go_on(release, ReleasePhase.CLOSING)
 

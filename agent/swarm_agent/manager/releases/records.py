@@ -108,6 +108,12 @@ def end(tx: Tx, release: Release) -> None:
     tx.update(Release(**{name: getattr(public, name) for name in public.__struct_fields__}))
 
 
+def cut_watch_short(tx: Tx, release: Release, user: str) -> None:
+    """End a release's watch, because a return would now undo a user's change."""
+    warning = f"the watch of deployment {release.number} has ended early, because {user} has changed the stack"
+    end(tx, replace(release, warnings=[*release.warnings, warning]))
+
+
 def abort(tx: Tx, release: Release, cause: str, result: ReleaseResult = ReleaseResult.FAILED) -> None:
     """End an open release where it is."""
     entry = read_entry(tx, release)

@@ -69,9 +69,8 @@ def watch(look: Look) -> NextMove:
     release = look.release
     if release.watch is None:
         return NextMove(transition=partial(records.save, release=replace(release, watch=_begin_watch(look))))
-    ending = NextMove(transition=partial(records.end, release=release))
-    if _read_versions(look.view, release.stack) != release.watch.versions:  # a return would undo somebody's change
-        return ending
+    if _read_versions(look.view, release.stack) != release.watch.versions:
+        return NextMove(transition=partial(records.cut_watch_short, release=release, user="somebody"))
     notes = look.memory.notes = look.memory.notes or _WatchNotes(release.watch)
     suspects = [_follow(look, notes, suspect) for suspect in notes.watch.suspects]
     notes.watch = replace(notes.watch, suspects=suspects)
@@ -79,7 +78,8 @@ def watch(look: Look) -> NextMove:
     for suspect in suspects:
         if found := find_harm(suspect.signs, suspect.usual or Tally()):
             return waiting if look.view.find(Release, open=release.stack) else _react(look, suspect, *found)
-    return waiting if any(is_watched(it.signs, it.seconds, look.waited) for it in suspects) else ending
+    goes_on = any(is_watched(it.signs, it.seconds, look.waited) for it in suspects)
+    return waiting if goes_on else NextMove(transition=partial(records.end, release=release))
 
 
 # --- the beginning ---------------------------------------------------------------------------------------------------

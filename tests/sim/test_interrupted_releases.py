@@ -45,6 +45,7 @@ def test_the_same_command_follows_the_release_and_returns_its_result(flaw, code)
 def test_one_command_takes_a_running_release_back(then):
     *_, undoing = check(SHOP, Deploy(), Interrupt(then=then, looks=9))
     assert undoing.code == 0 and "Rolling back the release: root@" in undoing.text
+    assert then == "cancel" or "https://shop.test/" in undoing.text
 
 
 def test_a_cancelled_release_lets_its_migration_end_and_goes_forward_if_the_old_version_cannot_run(monkeypatch):

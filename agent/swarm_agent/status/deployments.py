@@ -102,6 +102,8 @@ def _describe_release(view: Reader, release: Release) -> ReleaseRow:
     if attempts[1:] and release.phase is ReleasePhase.CHANGING:
         doing = _DIRECTIONS.get(attempts[-1].direction, doing)
     cause = attempts[0].cause.partition("\n")[0].rstrip(".") if attempts else ""
+    if release.cancelled_by and release.is_open and not cause:
+        doing = f"was cancelled by {_bounded(release.cancelled_by)}, and waits for a step that must not be cut short"
     return ReleaseRow(
         id=release.stack,
         state="warning" if cause else "busy" if release.is_open else "ok",

@@ -144,7 +144,7 @@ def _withdraw_tasks(tx: Tx, stored: ReleaseStep, tasks: list[schema.Task]) -> st
 def _describe_versions(tx: Tx, release: Release, failure: ServiceFailure, withdrawn: dict[str, str]) -> list[str]:
     """Say which version each service has."""
     groups: dict[str, list[str]] = {}
-    old = []
+    old, changed = [], "changed" if release.purpose is Purpose.ADJUST else "new version"
     for short, stored in failure.due.items():
         status, service = failure.statuses[short], to_json(tx.by_name(Service, stored.step.name)) or schema.Service()
         if stored.mark is Mark.WAITING:
@@ -157,7 +157,7 @@ def _describe_versions(tx: Tx, release: Release, failure: ServiceFailure, withdr
             title = "not ready, but the update continues unless you roll it back"
         else:
             works = status.state in (UP, READY) and not status.answers_badly
-            title = "new version" if works else "new version, but not ready"
+            title = changed if works else f"{changed}, but not ready"
         if short not in withdrawn:
             groups.setdefault(title, []).append(stored.step.name)
     steps = records.list_steps(tx, release, release.batch)

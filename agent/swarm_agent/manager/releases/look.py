@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from swarm_agent.manager.feeds import HostReports
 from swarm_agent.model.errors import ClusterError
 from swarm_agent.model.stack.deployments import Deployment
-from swarm_agent.model.stack.releases import Attempt, Release, ReleasePhase, ReleaseStep
+from swarm_agent.model.stack.releases import Attempt, Purpose, Release, ReleasePhase, ReleaseStep
 from swarm_agent.model.stack.site_checks import SiteQuestion, SiteResult
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
@@ -95,7 +95,8 @@ class Look:
     def cancellation(self) -> str:
         """The cause of the failure if a user has cancelled the release, and it is not yet going back."""
         is_due = self.release.cancelled_by and self.release.batch == 0
-        return f"{self.release.cancelled_by} has cancelled the release" if is_due else ""
+        subject = "removal" if self.release.purpose is Purpose.REMOVE else "release"
+        return f"{self.release.cancelled_by} has cancelled the {subject}" if is_due else ""
 
     def read_site(self, question: SiteQuestion) -> SiteResult:
         """Return the routers' last answer to a question of an earlier decision."""

@@ -17,6 +17,7 @@ from typing import cast
 from ..api import caller
 from ..api.answers import Json
 from ..api.errors import ClientError
+from ..api.objects import list_services
 from ..api.parts import image_of, labels_of, spec_of
 from ..api.reading import Access
 from ..api.schema import (
@@ -59,7 +60,7 @@ from ..deploy.rollout.following import (
 from ..deploy.rollout.running_jobs import describe_running_jobs
 from ..deploy.rollout.steps import PlannedStep, describe_stop
 from ..deploy.scaling import plan_scale
-from ..deploy.state import State, list_folder_images
+from ..deploy.state import State, list_folder_images, make_stack_filter
 from ..resources import history, patch, releases
 from ..resources.backup_jobs import Jobs
 from ..resources.image_copies import describe_absence
@@ -126,6 +127,7 @@ class StackRollback:
         else:
             self._follower.await_turn(self._options.timeout)
             return False
+        self._note_urls(list_services(self._client, filters=make_stack_filter(self._stack)))
         self.entry = next(it for it in reversed(history.read_history(self._client, self._stack)) if it.kept)
         self.entry = replace(
             self.entry, number=self.entry.restores if last["Purpose"] == ROLLBACK else self.entry.number
@@ -279,8 +281,12 @@ class StackRollback:
         restored = [it for name, it in state.services.items() if state.to_short_name(name) in outcome.statuses]
         self._check_merged_files(state, restored)
         outcome.warnings += await_spares(client, self._stack, self._options.timeout, tell=self._follower.tell)
-        if routed := {it["Spec"]["Name"] for it in restored if HOST_LABEL in labels_of(it)}:
-            outcome.urls = await_urls(client, routed, tell=self._follower.tell)
+        self._note_urls(restored)
+
+    def _note_urls(self, services: list[Service]) -> None:
+        outcome = self._outcome
+        if routed := {it["Spec"]["Name"] for it in services if HOST_LABEL in labels_of(it)}:
+            outcome.urls = await_urls(self._client, routed, tell=self._follower.tell)
         outcome.warnings += [f"{it['url']}: {text}" for it in outcome.urls for text in it["problems"]]
 
     def _follow(self, release: ReleaseReport, changes: Sequence[Change | None] = ()) -> None:

@@ -149,7 +149,7 @@ class HostUsage(msgspec.Struct, frozen=True):
 
 
 class UsageMark(Object, frozen=True):
-    """`kind`: deployment, or kill for memory."""
+    """`kind`: deployment, failure of a deployment, or kill for memory."""
 
     time: str = always(str)
     kind: str = always(str)

@@ -14,8 +14,6 @@ MAX_NAMES = 5  # of alerts that read alike
 MAX_OUTDATED = 20
 
 _REMEDIES = {
-    "node": "Start the host, or repair its network. If it is permanently lost, switch it off and run "
-    "`swarm volume recover {}`, then `swarm host rm {}`.",
     "service": "Run `swarm explain {}`.",
     "volume": "Run `swarm volume inspect {}`.",
     "backup": "Fix the cause, then run `swarm volume backup {}`.",

@@ -28,7 +28,8 @@ MAIL, CHAT, BEAT = "mailto://mail.test", "json://chat.test", "https://beat.test/
 
 def host(name, state="ready"):
     about = NodeDescription(hostname=name)
-    return Node(id=name, description=about, status=NodeStatus(state=state), manager_status=ManagerStatus())
+    status = NodeStatus(state=state, message="heartbeat failure" if state == "down" else "")
+    return Node(id=name, description=about, status=status, manager_status=ManagerStatus())
 
 
 def secret(name, text):
@@ -131,7 +132,7 @@ async def test_a_lost_host_with_its_effects_is_one_message_under_any_leader(worl
     world.elect("b")
     await world.put(kit.backups("data", 3 * kit.DAY), then=600)
     assert world.titles() == ["c: the host is down (and 3 more)"]
-    assert "swarm volume recover c" in world.got[MAIL][0].body
+    assert world.got[MAIL][0].body.count("swarm host replace c") == 1
     await world.put(host("c"), kit.backups("data", 0), then=60)
     world.elect("a")
     await asyncio.sleep(90)

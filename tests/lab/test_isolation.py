@@ -176,10 +176,22 @@ def update(caller, admin, spec, query=""):
     return caller.send("POST", f"{IDLE}/update?version={version}{query}", spec)
 
 
+def release(caller, admin, spec):
+    """The refusal of a release that declares the service, or else what an administrator then gets for that service."""
+    step = {"Action": "declare", "Kind": "service", "Name": spec["Name"], "Service": spec}
+    submission = deploying.make_submission(admin.get, "shop", step) | {"Purpose": "adjust", "Terms": {"Waits": False}}
+    if not (answer := caller.send("POST", deploying.RELEASES, submission)).ok:
+        return answer
+    eventually(lambda: admin.get(f"{deploying.RELEASES}/{submission['ID']}")["Result"], every=0.02)
+    return admin.send("GET", IDLE)
+
+
 def attempts(team, caller, part):
-    """The answers to a creation, an update and a rollback that would give a service of `shop` this part."""
+    """The answers to a creation, a release, an update and a rollback that would give a service of `shop` this part."""
     admin, plain, spec = team.admin, specs.idle("shop"), specs.idle("shop", part)
     answers = {"create": caller.send("POST", "/services/create", spec)}
+    admin.send("DELETE", IDLE)
+    answers["release"] = release(caller, admin, spec)
     admin.send("DELETE", IDLE)
     admin.post("/services/create", plain)
     answers["update"] = update(caller, admin, spec)
@@ -194,7 +206,7 @@ def accepted(team, caller, parts):
     faults = []
     for name, part in parts.items():
         answers = attempts(team, caller, part)
-        faults += [leak for way in ("create", "update") for leak in team.leaks(answers[way], part)]
+        faults += [leak for way in ("create", "release", "update") for leak in team.leaks(answers[way], part)]
         if name.startswith(("image", "content")):
             answers.pop("rollback", None)
         faults += [f"{name}: {way} is accepted" for way, answer in answers.items() if answer.ok]

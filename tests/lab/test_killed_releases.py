@@ -158,6 +158,7 @@ class Shop:
         )
         self.submitted |= {attempt.version} if result else set()
         eventually(self._check_version, 30)
+        assert result != "succeeded" or len(self._client.get("/configs", filters=self._filter)) == 2
         self._check_data()
         return result or "not submitted"
 
@@ -188,7 +189,6 @@ class Shop:
             assert [read_version(it["Spec"]) for it in running if it["ServiceID"] == service["ID"]] == [version] * count
         assert len(running) == sum(REPLICAS.values())
         assert self.ask().split() == [self.live.version] * 3
-        assert len(self._client.get("/configs", filters=self._filter)) == 2
         return True
 
     def _check_data(self):

@@ -1,13 +1,16 @@
-"""The state backup of each release becomes a cluster that takes a deployment."""
+"""The state backup of each release becomes a cluster that takes a deployment, once its lost hosts are removed."""
 
 import base64
 import json
 
 import pytest
 
+from swarm_client.rules.levels import RELEASE_OBJECTS
 from tests.support import deploying
 from tests.support.checked_out import ROOT
-from tests.support.clusterkit import outside
+from tests.support.clusterkit import nodes, outside
+from tests.support.released_notes import read_level
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.lab(count=1), pytest.mark.timeout(300)]
 
@@ -48,6 +51,12 @@ def test_a_restored_cluster_keeps_its_services_and_takes_a_deployment(lab, host,
 
     project = deploying.Project(host, tmp_path / f"after-{record.name}")
     project.write("compose.yaml", COMPOSE_FILE)
+    if read_level(host) < RELEASE_OBJECTS and (lost := [it["ID"] for it in nodes(host) if not it["Self"]]):
+        assert "swarm host rm" in project.deploy(VERSION="1", code=1)
+        for node_id in lost:
+            host.docker("node", "demote", node_id)
+            eventually(lambda node_id=node_id: host.docker("node", "rm", "--force", node_id).code == 0)
+    eventually(lambda: read_level(host) >= RELEASE_OBJECTS)
     project.deploy(VERSION="1")
     project.deploy(VERSION="2")
     assert project.inside("app", "cat /data/starts") == ["1\n2"]

@@ -46,18 +46,24 @@ def deploy(project, variables, *arguments, code=0):
     return output
 
 
-def submit_release(get, post, stack, *steps, **entry):
-    """Submit a release with a client's two calls, and return its last report. Without steps, it only gets an entry."""
+def make_submission(get, stack, *steps):
+    """Return a release without an entry in the history, for the stack as `get` shows it."""
     services = [it for it in get("/services") if it["Spec"]["Labels"].get("com.docker.stack.namespace") == stack]
-    submission = {
+    return {
         "ID": secrets.token_hex(12),
         "Stack": stack,
-        "User": entry.get("User", ""),
-        "Entry": {"Stack": stack, **entry},
         "SeenEntry": max((it["Number"] for it in get(f"/swarm-agent/v1/deployments?stack={stack}")), default=0),
         "SeenServices": {it["ID"]: it["Version"]["Index"] for it in services},
         "Steps": steps,
         "Total": len(steps),
+    }
+
+
+def submit_release(get, post, stack, *steps, **entry):
+    """Submit a release with a client's two calls, and return its last report. Without steps, it only gets an entry."""
+    submission = make_submission(get, stack, *steps) | {
+        "User": entry.get("User", ""),
+        "Entry": {"Stack": stack, **entry},
     }
     path = f"{RELEASES}/{post(RELEASES, submission)['ID']}"
     eventually(lambda: get(path)["Result"])

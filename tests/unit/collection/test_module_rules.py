@@ -9,11 +9,13 @@ from ansible_collections.swarm.cluster.plugins.module_utils.swarm_client.api.cli
 
 from swarm_agent.model.errors import NoLeader
 from swarm_agent.model.objects import Config, Secret, Service
+from swarm_agent.model.stack.releases import Release
 from swarm_agent.raft.errors import LeadershipLost
 from swarm_agent.rpc.management_client import _dialing
 from swarm_client.compose.nodes import Findings
 from swarm_client.compose.project import Request, load_project
 from swarm_client.compose.translation import translate_project
+from swarm_client.resources import releases
 from swarm_client.resources.stack_variables import encode_option
 from tests.unit.api.test_access_keys import KEY, manager  # noqa: F401
 from tests.unit.collection.all_modules import NAMES
@@ -159,7 +161,7 @@ async def test_a_stack_survives_an_outage_at_each_kind_of_request(module, door, 
     exchange, tried = Client.exchange, {("GET", "/swarm-agent/v1/level")}  # the first request gets no patience
 
     def fail_once(client, method, target, *request):
-        kind = method, re.sub("[a-z0-9]{25}", "", target.partition("?")[0])
+        kind = method, re.sub("[a-z0-9]{24,}", "", target.partition("?")[0])
         if kind in tried:
             return exchange(client, method, target, *request)
         tried.add(kind)
@@ -179,18 +181,19 @@ async def test_a_stack_survives_an_outage_at_each_kind_of_request(module, door, 
     service = view.by_name(Service, "shop_web")
     images = [spec.task_template.container_spec.image for spec in (service.previous_spec, service.spec)]
     assert images == ["web:1", "web:2"] and view.by_name(Secret, "shop_key_v2") and not view.all(Config)
-    assert ("POST", "/services//update") in tried
+    assert ("POST", releases.PATH) in tried and len(view.all(Release)) == 2
 
 
 async def test_a_stack_waits_only_once_for_an_agent_that_stays_away(module, monkeypatch):
     exchange, requests, waits = Client.exchange, [], []
 
-    def stop_at_service(client, method, target, *request):
-        requests.append(target)
-        if "/services/create" in requests:
+    def stop_at_submission(client, method, target, *request):
+        requests.append((method, target))
+        if ("POST", releases.PATH) in requests:
             raise ConnectionRefusedError
         return exchange(client, method, target, *request)
 
-    monkeypatch.setattr(Client, "exchange", stop_at_service)
+    monkeypatch.setattr(Client, "exchange", stop_at_submission)
+    monkeypatch.setattr(releases, "poll", lambda *_times: [0, 1, 2])
     monkeypatch.setattr(patient_client, "poll", lambda *times: waits.append(times) or [0, 1])
     assert "nothing listens" in (await module("swarm_stack", **make_stack()))["msg"] and len(waits) == 1

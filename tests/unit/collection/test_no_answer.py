@@ -126,6 +126,7 @@ ABOUT_AN_OBJECT = {
     *("log_streams.lines", "run.remove", "folder_reading._query_volume", "images._inspect_image", "networks.find"),
     *("folder_reading.find_folder_base", "reading.locate_volumes", "fetching._may_be_in_registry", "networks.remove"),
     *("volume_recovery.search_backups", "service._network", "volume_changes.adopt_copy", "swarm_import._adopt"),
+    "releases._repeat",
 }
 
 

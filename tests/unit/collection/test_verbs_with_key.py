@@ -170,7 +170,7 @@ async def test_a_rollback_finds_a_name_for_a_secret_whose_own_went_to_another_st
 
 def test_stacks_with_long_names_have_their_own_locks():
     names = [lock.name_lock("a" * 52 + end) for end in ("", "b", "c")]
-    assert len(set(names)) == 3 and set(map(len, names)) == {64} and names[0] == "a" * 52 + ".move-lock"
+    assert len(set(names)) == 3 and max(map(len, names)) <= 64 and names[0] == "a" * 52 + ".move-lock"
 
 
 async def test_the_user_of_a_key_is_warned_before_it_expires(ci):

@@ -10,6 +10,7 @@ import textwrap
 from ansible.parsing.vault import VaultLib, VaultSecret
 
 from swarm_agent.model.objects import Secret, Service
+from swarm_agent.model.stack.deployments import Deployment
 from tests.support.labkit import ROOT
 
 HEAD = """
@@ -109,7 +110,10 @@ async def test_three_hosts_declare_the_same_in_the_background(upgraded, tmp_path
     - {swarm_node_info: , async: 100, poll: 1, run_once: true}
 """
     printed = await play(upgraded, tmp_path, text, "one\ntwo\nthree")
-    assert printed.count("changed: [") == len(upgraded.store.view().all(Service)) == 2
+    service_task, _, stack_task = printed.partition("TASK [swarm_stack]")
+    view = upgraded.store.view()
+    assert service_task.count("changed: [") == len(view.all(Deployment)) == 1 and len(view.all(Service)) == 2
+    assert "changed: [" in stack_task  # also on each host that has followed the release
     assert (tmp_path / "jobs").stat().st_mode & 0o777 == 0o700
 
 

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from swarm_agent.manager import history
 from swarm_agent.manager.control.services import with_new_spec
+from swarm_agent.manager.routes.answer_check_orders import list_site_orders
 from swarm_agent.model.notification.notify_settings import NotifySettings, ReceiverAddress
 from swarm_agent.model.objects import ObservedEnd, Service
 from swarm_agent.model.service.ends import EndCause
@@ -243,6 +244,33 @@ async def test_a_database_that_may_have_converted_its_data_stays(shop):
     await shop.await_end()
     assert (shop.entry.result, shop.versions) == ("succeeded", [2, 2])
     assert "shop_db is not rolled back" in shop.findings[0].body
+
+
+@story(database=True)
+async def test_a_database_on_another_volume_keeps_what_users_have_written(shop):
+    await shop.deploy(web=LIMITED)
+    await shop.deploy(web=LIMITED, db={"volumes": ["data:/var/lib/mysql", "/srv/tables:/var/lib/mysql/tables"]})
+    await asyncio.sleep(60)
+    shop.crash(cause=EndCause.MEMORY_LIMIT)
+    await shop.await_end()
+    assert (shop.entry.result, shop.versions) == ("succeeded", [2, 2])
+    assert "other data (/srv/tables)" in shop.findings[0].body
+
+
+@story()
+async def test_a_host_that_is_lost_during_the_site_check_starts_the_check_anew(shop):
+    single = {"deploy": {"replicas": 1, "placement": {"constraints": ["node.hostname==host2"]}}}
+    await shop.deploy(web=single)
+    release = asyncio.ensure_future(shop.deploy("--timeout 400", web=single))
+    await shop.cluster.until(lambda: shop.entry.site and shop.entry.site.result.state == "passed", 100)
+    [order] = list_site_orders(shop.cluster.view, shop.entry)
+    shop.cluster.hosts["host2"].power_off()
+    await asyncio.sleep(45)
+    shop.cluster.hosts["host2"].mend()
+    # The routers drop the failures of the outage with the old order.
+    await shop.cluster.until(lambda: {it.id for it in list_site_orders(shop.cluster.view, shop.entry)} - {order.id}, 30)
+    result = await release
+    assert result.code == 0, result.text
 
 
 @story()

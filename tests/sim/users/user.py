@@ -84,7 +84,8 @@ class User:
         migrations = [it.version for it in cluster.programs.started[started:] if it.program == "migrate"]
         self.terminal.results[-1] = replace(self.terminal.results[-1], entries=cluster.store.index - first_entry)
         act = Act(before, result, look(cluster, stack), len(seconds), migrations)
-        self.advice = [] if result.is_cancelled else list_advice(running.result().error)
+        # The release has ended by now. `Interrupt` follows the advice to cancel it while it runs.
+        self.advice = [it for it in list_advice(running.result().error) if not it.startswith("cancel")]
         self.rules.judge_any(act, may_wait)
         if may_end_migration:
             await asyncio.sleep(3)

@@ -280,17 +280,22 @@ def _kept_auth(service: Service, source: str) -> str:
 
 
 def with_ids(view: Reader, spec: ServiceSpec) -> ServiceSpec:
-    """Return the spec with the ids of the secrets and configs that it only names. Raises NotFound."""
+    """Return the spec with the ids of the secrets and configs that it only names, or that have been replaced under
+    their names. Raises NotFound."""
+
+    def identify(kind: type[Secret] | type[Config], id_: str, name: str) -> str:
+        return id_ if view.get(kind, id_) is not None else find(view, kind, name).id
+
     container = spec.task_template.container_spec
     if container is None:
         return spec
     container = replace(
         container,
         secrets=[
-            replace(it, secret_id=it.secret_id or find(view, Secret, it.secret_name).id) for it in container.secrets
+            replace(it, secret_id=identify(Secret, it.secret_id, it.secret_name)) for it in container.secrets
         ],
         configs=[
-            replace(it, config_id=it.config_id or find(view, Config, it.config_name).id) for it in container.configs
+            replace(it, config_id=identify(Config, it.config_id, it.config_name)) for it in container.configs
         ],
     )
     return replace(spec, task_template=replace(spec.task_template, container_spec=container))

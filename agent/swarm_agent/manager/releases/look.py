@@ -10,11 +10,14 @@ from typing import TYPE_CHECKING, Any
 
 from msgspec.structs import replace
 
+from swarm_agent.manager import history
+from swarm_agent.manager.ends.records import read_own_records
 from swarm_agent.manager.feeds import HostReports
 from swarm_agent.model.errors import ClusterError
+from swarm_agent.model.service.ends import HOST_FAILURES
 from swarm_agent.model.stack.deployments import Deployment
 from swarm_agent.model.stack.releases import Attempt, Purpose, Release, ReleasePhase, ReleaseStep
-from swarm_agent.model.stack.site_checks import SiteQuestion, SiteResult
+from swarm_agent.model.stack.site_checks import SitePhase, SiteQuestion, SiteResult
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
 from swarm_client.api.client import Client
@@ -97,6 +100,13 @@ class Look:
         is_due = self.release.cancelled_by and self.release.batch == 0
         subject = "removal" if self.release.purpose is Purpose.REMOVE else "release"
         return f"{self.release.cancelled_by} has cancelled the {subject}" if is_due else ""
+
+    def make_site_question(self, round_: int) -> SiteQuestion:
+        """Return the question how the site compares with its baseline."""
+        services = history.services_of(self.view, self.release.stack)
+        ends = (record for service in services for record in read_own_records(self.view, service))
+        losses = sum(it.count for it in ends if it.facts.cause in HOST_FAILURES)
+        return SiteQuestion(SitePhase.AFTER, round_, lost_tasks=losses)
 
     def read_site(self, question: SiteQuestion) -> SiteResult:
         """Return the routers' last answer to a question of an earlier decision."""

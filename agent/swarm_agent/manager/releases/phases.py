@@ -76,7 +76,7 @@ def _prepare(look: Look) -> NextMove:
 def _check_site(look: Look) -> NextMove:
     """Compare the site with its baseline. Each batch has its own round, after the two of the submitted deployment."""
     release, attempt = look.release, look.attempt
-    question = SiteQuestion(SitePhase.AFTER, round=release.batch + 2)
+    question = look.make_site_question(release.batch + 2)
     result = look.read_site(question)
     seconds = max(SITE_SECONDS, release.terms.timeout if release.purpose is Purpose.ROLLBACK else 0)
     seconds = PROXY_SECONDS if attempt.has_new_address and not attempt.has_restarted else seconds

@@ -22,7 +22,7 @@ from swarm_agent.model.stack.releases import (
     ServiceProgress,
     StepAction,
 )
-from swarm_agent.model.stack.site_checks import SitePhase, SiteQuestion
+from swarm_agent.model.stack.site_checks import SiteQuestion
 from swarm_client.api.parts import answer_check_of, node_state_of, update_state_of
 from swarm_client.api.schema import Service, Task
 from swarm_client.deploy import progress
@@ -342,7 +342,7 @@ class Rollout:
         is_pruned = bool(pruned) and all(it.mark is Mark.DONE for it in pruned)
         if self._is_pruning() and not is_pruned:
             return {}
-        self._question = SiteQuestion(SitePhase.AFTER, round=int(is_pruned))  # the site may have needed them
+        self._question = self._look.make_site_question(int(is_pruned))  # the site may have needed them
         result = self._look.read_site(self._question)
         self._release = with_attempt(self._release, site=result)
         status = Status(SITE_STATES[result.state], result.evidence, evidence=result.evidence)

@@ -34,6 +34,7 @@ from swarm_agent.model.times import SECOND, seconds_between
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
 from swarm_client.deploy.data.backup_plans import advise_rollback_with_data
+from swarm_client.deploy.data.conversions import collect_data
 from swarm_client.deploy.graphs import collect_reachable
 from swarm_client.deploy.plan.staying import describe_staying, find_staying
 from swarm_client.deploy.rollback import find_newer_jobs
@@ -233,7 +234,11 @@ def _react(look: Look, suspect: WatchedService, harm: Harm, since: float) -> Nex
         finding = " ".join([*(f"{line}." for line in lines), *_advise_return(versions)])
         return NextMove(transition=partial(_record_finding, release=release, finding=finding))
     culprit = release.to_short_name(service.spec.name) if suspect.is_changed else SITE
-    failed = with_attempt(release, culprit=culprit, cause=cause, has_bad_answers=harm is Harm.ERRORS)
+    earlier = [task.id for task in look.view.find(Task, service_id=service.id) if task.created_at < release.created_at]
+    has_errors = harm is Harm.ERRORS
+    failed = with_attempt(
+        release, culprit=culprit, cause=cause, has_bad_answers=has_errors, is_checked=has_errors, earlier_tasks=earlier
+    )
     return NextMove(transition=partial(fail_release, release=failed))
 
 
@@ -257,9 +262,20 @@ def _find_obstacle(versions: Versions) -> str:
         return f"{join_names(migrations)} may have changed the data, which a rollback does not undo"
     if staying := find_staying(state, versions.former, look.entry.failure_actions, look.entry.base_images):
         return describe_staying(staying)[0]
+    if moved := _list_moved_data(versions):
+        return f"the old version writes to other data ({join_names(moved)}), so a rollback could hide the latest writes"
     if not look.release.terms.may_undo:
         return "the deployment has asked for no rollback"
     return "the version before it was failing too" if look.release.watch and look.release.watch.was_failing else ""
+
+
+def _list_moved_data(versions: Versions) -> list[str]:
+    """Return the volumes and host paths that only one of the two versions writes to."""
+    old, new = (
+        {source for service in services.values() for source in collect_data(service["Spec"])}
+        for services in (versions.former, versions.state.services)
+    )
+    return sorted(old ^ new)
 
 
 def _advise_return(versions: Versions) -> list[str]:

@@ -135,7 +135,7 @@ def list_site_orders(view: Reader, entry: Deployment) -> list[AnswerCheckOrder]:
     for service in services:
         probes, tasks = list_probes(service), _list_live_tasks(view, service.id)
         # Replies name their probe by its index, so other probes need another id.
-        id_ = f"{service.id}@{entry.id}/{question.phase}/{question.round}/{zlib.crc32(encode(probes))}"
+        id_ = f"{service.id}@{entry.id}/{question.phase}/{question.round}/{zlib.crc32(encode((probes, question)))}"
         order = AnswerCheckOrder(id_, service.id, probes, counts=True, of_site=True)
         if entry.baseline is None:
             orders.append(replace(order, old=tasks, old_probes=probes, old_routes=routes))

@@ -15,10 +15,13 @@ class SitePhase(enum.StrEnum):
 
 
 class SiteQuestion(Object, frozen=True):
-    """What a release asks. A higher `round` starts the counts anew, against the same baseline."""
+    """What a release asks. A higher `round` starts the counts anew, against the same baseline.
+
+    So does another number of `lost_tasks`, because the failures during the loss of a host are not the version's."""
 
     phase: SitePhase
     round: Count = 0
+    lost_tasks: Count = 0
 
 
 class SiteResult(Object, frozen=True):

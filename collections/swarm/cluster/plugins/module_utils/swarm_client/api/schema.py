@@ -1532,6 +1532,7 @@ class SiteCheck(TypedDict, total=False):
 class SiteQuestion(TypedDict, total=False):
     Phase: str
     Round: int
+    LostTasks: int
 
 
 class SiteResult(TypedDict, total=False):

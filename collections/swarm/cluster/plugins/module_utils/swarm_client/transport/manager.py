@@ -32,7 +32,7 @@ ELECTION = 3  # seconds that the managers may need to replace a leader
 HOW = "Create a cluster with `swarm init`, or name a manager with --host ssh://USER@HOST, DOCKER_HOST or a context."
 HOW_WITH_KEY = f"If {KEY} is an access key, name each manager as ssh://{USER}@HOST in SWARM_HOST."
 PATIENCE, HASTE = 30, 5  # seconds for the last manager to answer, and for each one before it
-SILENCE = 12.0  # seconds until a failover; a deployment's lock expires 25 to 30 s after its manager is lost
+SILENCE = 12.0  # seconds until a failover; a move's lock expires 25 to 30 s after its manager is lost
 LONGEST_SILENCE = 60.0  # seconds, after several failovers
 OUTAGE = 20.0  # seconds after a failover in which this machine's own network may come back
 MOST_FAILOVERS, HOUR = 5, 3600.0  # so that a build which stalls each manager ends
@@ -90,7 +90,7 @@ class Manager:
         resort."""
         self.skipped, self._is_reaching, without_engine = [], True, []
         electing: list[Endpoint] = []
-        silence = Silence(self._order[1:])
+        silence, is_manager = Silence(self._order[1:]), False
         try:
             for endpoint in self._order:
                 try:
@@ -107,6 +107,7 @@ class Manager:
                         raise ClientError(error.reason) from None
                     electing += [endpoint] if error.transient or any_host else []
                     is_outside = error.kind in (Kind.NO_CLUSTER, Kind.WORKER)
+                    is_manager = is_manager or (error.status == 500 and not is_outside)
                     reason = "it is not a manager of a cluster" if is_outside else error.reason
                     self.skipped.append(f"cannot use {endpoint.url}: {reason}")
                 except ClientError as error:
@@ -117,7 +118,7 @@ class Manager:
                     without_engine.append(endpoint)
                     self.skipped.append(f"cannot use {endpoint.url}: {failure}")
             if not any(self._try_fallback(it, ssh_options, any_host) for it in without_engine[-1:] + electing[-1:]):
-                knows_how = self.target.cluster or electing or self.uses_key
+                knows_how = self.target.cluster or electing or is_manager or self.uses_key
                 advice = [] if knows_how else [HOW_WITH_KEY if KEY in os.environ else HOW]
                 raise ClientError("\n".join([*self.skipped, *advice]))
         finally:

@@ -162,7 +162,7 @@ class Follower:
         if release["HasBackups"]:
             entries = history.read_history(self.client, self.stack)
             for entry in (it for it in entries if it.number == release["Number"]):
-                outcome.backups += list_finished_backups(entry)
+                outcome.backups += [it for it in list_finished_backups(entry) if it not in outcome.backups]
         return release
 
     def await_watch(self, confidential: Mapping[str, str]) -> None:

@@ -25,7 +25,7 @@ from swarm_agent.model.routing.route_messages import RouterReport, RouteTable
 from swarm_agent.model.routing.router_state import RouterState
 from swarm_agent.model.service.depends_on import STACK
 from swarm_agent.model.specs import ContainerSpec, NetworkSpec
-from swarm_agent.model.stack.deployments import Beginning, DeploymentResult
+from swarm_agent.model.stack.deployments import Beginning, DeploymentResult, Ending
 from swarm_agent.model.stack.site_checks import SitePhase, SiteQuestion
 from swarm_agent.router import answer_checks, probes
 from swarm_agent.router.plan import Server
@@ -301,7 +301,8 @@ class Site:
     async def end(self, result, whole=False):
         for service in history.services_of(self.w.store.view(), "shop"):
             await self.w.store.update(functools.partial(history.keep, self.entry_id, service))
-        return await self.w.store.update(lambda tx: history.finish(tx, self.entry_id, DeploymentResult(result), whole))
+        ending = Ending(result=DeploymentResult(result), whole=whole)
+        return await self.w.store.update(lambda tx: history.finish(tx, self.entry_id, ending))
 
     @property
     def servers(self):

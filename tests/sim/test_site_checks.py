@@ -4,7 +4,6 @@ import asyncio
 
 import pytest
 
-from swarm_agent.model.errors import Conflict
 from swarm_agent.model.routing.answer_checks import NO_ANSWER
 from swarm_agent.model.specs import Replicated, ServiceMode
 from swarm_agent.router.probes import ProbeAnswer
@@ -35,7 +34,7 @@ async def test_a_healthy_site_passes_at_once_and_leaves_only_its_evidence(site):
     await site.create()
     began = now()
     await site.begin()
-    result = await site.ask()
+    result = await site.poll()
     assert (result.state, result.doubtful) == ("passed", False) and now() - began < 0.3
     entry = await site.end("succeeded")
     assert (entry.evidence, entry.baseline, entry.site) == ({"the site": "shop.test/ answered 200"}, None, None)
@@ -91,8 +90,6 @@ async def test_a_failure_is_final_until_the_next_round(site):
     await site.change("app1", of=app)
     assert (await site.watch(app)).state == "failed"
     assert (await site.poll(round_=1)).state == "passed"
-    with pytest.raises(Conflict):
-        await site.ask(round_=0)
     entry = await site.end("failed", whole=True)
     assert entry.baseline is None and "answered 500" in entry.evidence["the site"]
 

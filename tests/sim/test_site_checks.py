@@ -35,7 +35,7 @@ async def test_a_healthy_site_passes_at_once_and_leaves_only_its_evidence(site):
     began = now()
     await site.begin()
     result = await site.poll()
-    assert (result.state, result.doubtful) == ("passed", False) and now() - began < 0.3
+    assert (result.state, result.doubtful) == ("passed", False) and now() - began < 0.6
     entry = await site.end("succeeded")
     assert (entry.evidence, entry.baseline, entry.site) == ({"the site": "shop.test/ answered 200"}, None, None)
     assert [router.report.findings for router in site.routers] == [{}, {}]

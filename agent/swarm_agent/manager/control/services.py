@@ -291,12 +291,8 @@ def with_ids(view: Reader, spec: ServiceSpec) -> ServiceSpec:
         return spec
     container = replace(
         container,
-        secrets=[
-            replace(it, secret_id=identify(Secret, it.secret_id, it.secret_name)) for it in container.secrets
-        ],
-        configs=[
-            replace(it, config_id=identify(Config, it.config_id, it.config_name)) for it in container.configs
-        ],
+        secrets=[replace(it, secret_id=identify(Secret, it.secret_id, it.secret_name)) for it in container.secrets],
+        configs=[replace(it, config_id=identify(Config, it.config_id, it.config_name)) for it in container.configs],
     )
     return replace(spec, task_template=replace(spec.task_template, container_spec=container))
 

@@ -11,7 +11,6 @@ from swarm_agent.access.previews import find_owner
 from swarm_agent.manager import history, log_purges
 from swarm_agent.manager.control import maintenance
 from swarm_agent.manager.ends import records as end_records
-from swarm_agent.manager.releases import records as releases
 from swarm_agent.manager.volumes import commands, records
 from swarm_agent.model.objects import Node, Task
 from swarm_agent.model.stack.previews import Preview
@@ -49,9 +48,11 @@ def begin_removal(tx: Tx, stack: str, rng: random.Random) -> None:
 def finish_removal(tx: Tx, stack: str, rng: random.Random) -> None:
     """Delete the record of a removed preview if nothing of it is left."""
     preview = tx.get(Preview, stack)
-    is_empty = not (_list_volumes(tx, stack) or list_holders(tx, stack) or tx.find(Release, open=stack))
+    releases = tx.find(Release, stack=stack)
+    is_empty = not (_list_volumes(tx, stack) or list_holders(tx, stack) or any(it.is_active for it in releases))
     if preview is not None and preview.is_removed and is_empty:
-        releases.forget(tx, stack)
+        for release in releases:  # their reports quote logs
+            tx.delete(Release, release.id)
         _forget_output(tx, stack, rng)  # the tasks have written more while they stopped
         tx.delete(Preview, stack)
 

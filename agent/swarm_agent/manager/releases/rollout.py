@@ -199,7 +199,8 @@ class Rollout:
             return False
         with advise_commands():
             advice = running_jobs.advise_end(self._release.stack, step.name)
-        self._statuses[short] = Status(WAITING, f"waiting until its earlier run has ended; {advice} ends it")
+        text = f"waiting until its earlier run has ended; once this release is over or cancelled, {advice} ends it"
+        self._statuses[short] = Status(WAITING, text)
         return True
 
     def _is_deploying(self) -> bool:

@@ -65,10 +65,10 @@ def test_hosts_that_return_in_turn_keep_their_share(quorum):
         for back, host in enumerate(hosts[quorum:], start=quorum):
             await world.wait(35)
             assert loads(world) == [5] * back + [0] * (3 - back)
-            assert "boot" in node_problem(node_of(world, host), clock()).text
+            assert "boot" in node_problem(world.view, node_of(world, host), clock()).text
             host.mend()
         await world.until(lambda: loads(world) == [5, 5, 5], seconds=10)
-        assert not any(node_problem(node, clock()) for node in world.view.all(Node))
+        assert not any(node_problem(world.view, node, clock()) for node in world.view.all(Node))
 
     simulate(scenario)
 

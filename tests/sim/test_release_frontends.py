@@ -34,7 +34,10 @@ def story(*steps, **project):
     """Make a test of a coroutine that gets the user after these steps."""
 
     def decorate(tell):
-        return lambda: check(Project(**project), *steps, Story(hurries=True, tell=tell)) and None
+        def test():
+            check(Project(**project), *steps, Story(hurries=True, tell=tell))
+
+        return test
 
     return decorate
 

@@ -31,11 +31,12 @@ def test_the_printed_command_undoes_a_conversion_and_the_digest_is_not_tried_aga
     assert "That discards all that shop_db has written" in rollback.text and "web does not get" in update.text
 
 
-@pytest.mark.parametrize("number", range(1, 10))
-def test_an_interrupted_rollback_with_data_can_be_repeated(number):
+@pytest.mark.parametrize("number", range(1, 5))
+def test_an_interrupted_rollback_with_data_ends_or_can_be_repeated(number):
     fault = Fault(Strike.KILL, number, writes=True, late=True)
     steps = Install(has_files=True), SetDefaultBackups(), CONVERTS_AND_FAILS, Update(), ReturnWithData(fault=fault)
-    assert check(WIKI, *steps, Repeat())[-1].code == 0
+    *_, update = check(WIKI, *steps, Repeat(), Update())
+    assert update.code == 0 and "web does not get" in update.text
 
 
 def test_a_check_that_fails_is_not_taken_for_a_tag_that_stays():

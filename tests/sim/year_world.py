@@ -247,17 +247,21 @@ class World:
             stack, "web", route, 1 if "--" in stack else 2, Image=f"{stack}-web:{number}", Env=env, **mounted
         )
         steps.append({"Action": "declare", "Kind": "service", "Name": web["Name"], "Service": web})
+        await self._release(stack, "stack-file", steps)
+        assert self._is_deployed(web["Name"]) and history.of_stack(self.store.view(), stack)[-1].kept
+
+    async def _release(self, stack: str, purpose: str, steps: list[Any]) -> None:
+        id_ = self.rng.randbytes(20).hex()
         submission = {
-            "ID": f"{number:016}",
+            "ID": id_,
             "Stack": stack,
-            "Purpose": "stack-file",
-            "Entry": {"Commit": _digest(str(number))[:40]},
+            "Purpose": purpose,
+            "Entry": {"Commit": id_},
             "SeenEntry": max((it.number for it in history.of_stack(self.store.view(), stack)), default=0),
             "SeenServices": {it["ID"]: it["Version"]["Index"] for it in await self._list("services", stack)},
         }
         await self.call("POST", f"{AGENT}/releases", submission | {"Steps": steps, "Total": len(steps)})
         await until(lambda: not self.store.view().find(Release, open=stack), 300, 1, describe=self._describe_tasks)
-        assert self._is_deployed(web["Name"]) and history.of_stack(self.store.view(), stack)[-1].kept
 
     async def _create_database(self, stack: str, backups: bool) -> None:
         own, labels = {STACK: stack}, {"swarm.volumes": "managed"}
@@ -290,13 +294,14 @@ class World:
 
     async def remove(self, stack: str, *, forget: bool) -> None:
         """Take a stack down, and delete its volume."""
-        entry = await self.call("POST", f"{AGENT}/deployments", {"Stack": stack})
-        for kind in ("services", "configs", "secrets"):
-            for found in await self._list(kind, stack):
-                await self.call("DELETE", f"/{kind}/{found['ID']}")
+        steps = [
+            {"Action": "remove", "Kind": kind, "Name": found["Spec"]["Name"], "Target": found["ID"]}
+            for kind in ("service", "config", "secret")
+            for found in await self._list(f"{kind}s", stack)
+        ]
+        await self._release(stack, "remove", steps)
         await asyncio.sleep(1)
         await self.call("DELETE", f"/networks/{stack}_default")
-        await self.call("POST", f"{AGENT}/deployments/{entry['ID']}/end", {"Result": "removed"})
         await self.call("DELETE", f"{AGENT}/volumes/{stack}_data")
         if forget:
             await self.call("DELETE", f"{AGENT}/deployments", stack=stack)

@@ -148,11 +148,28 @@ def _try_as(grant: Grant | None, tx: Tx, change: Proposal, gossip_port: int) -> 
         stored = DryRun(grant, tx).by_name(Service, spec.name)
         limits.check_spec(spec, stored and stored.spec)  # it bounds the time of the rules
         labelled = volume_defaults.with_default(tx, spec, stored.spec if stored else None)
-        wanted = replace(stored or Service(), spec=labelled)
+        wanted = replace(stored or Service(), spec=_omit_ids(tx, labelled))
         previews.check_write(tx, wanted, stored)  # no grant would help
         if missing := writes.missing_for(grant, Owners(tx), wanted, stored):
             raise writes.NotGranted(missing)
     return writes.transact(grant, tx, partial(_try, change=change, gossip_port=gossip_port))
+
+
+def _omit_ids(view: Reader, spec: ServiceSpec) -> ServiceSpec:
+    """Return the spec with only what it refers to by name. A refusal must not reveal the name behind an id."""
+
+    def is_id(target: str) -> bool:
+        return view.by_name(Network, target) is None and any(it.id.startswith(target) for it in view.all(Network))
+
+    task, container = spec.task_template, spec.task_template.container_spec
+    if container is not None:
+        container = replace(
+            container,
+            secrets=[replace(it, secret_id="") for it in container.secrets],
+            configs=[replace(it, config_id="") for it in container.configs],
+        )
+    named = [it for it in task.networks if not is_id(it.target)]
+    return replace(spec, task_template=replace(task, container_spec=container, networks=named))
 
 
 def _try(tx: Tx, change: Proposal, gossip_port: int) -> list[Objection]:

@@ -222,6 +222,16 @@ async def test_a_release_gives_a_key_no_image_that_a_single_request_would_not(ke
     assert not admin.store.view().all(Release)
 
 
+async def test_a_refusal_does_not_reveal_the_name_behind_an_id(keyed, admin):
+    blob = {"Name": "blog_key", "Labels": {STACK: "blog"}, "Data": PASSWORD}
+    id_ = (await admin.call("POST", "/secrets/create", blob))[1]["ID"]
+    step = declare(Secrets=[{"SecretID": id_, "SecretName": "shop_key", "File": {"Name": "key"}}])
+    answers = [await keyed.call("POST", f"{API}/validate", {"Changes": [{"Service": step["Service"]}]})]
+    answers.append(await keyed.call("POST", RELEASES, submission := make_submission(admin, step)))
+    report = await await_result(admin, submission["ID"])
+    assert report.result == "failed" and "blog" not in f"{answers} {report.to_report()}"
+
+
 async def test_a_step_beyond_the_grant_is_refused_before_the_first_change(keyed, admin):
     submission = make_submission(admin, create_secret(), declare(CapabilityAdd=["NET_ADMIN"]))
     status, answer = await keyed.call("POST", RELEASES, submission)

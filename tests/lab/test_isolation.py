@@ -400,7 +400,8 @@ def test_a_deploy_key_has_the_verbs_of_daily_work(team):
 
 @pytest.mark.ends_lab
 def test_the_same_calls_work_on_a_keys_own_stack_and_delete_no_data(team):
-    shop = replace(team.shop, release=team.admin.get(f"{OURS}/releases?stack=shop")[-1]["ID"])  # older ones have gone
+    newest = deploying.submit_release(team.admin.get, team.admin.post, "shop")  # the cluster keeps only a few reports
+    shop = replace(team.shop, release=newest["ID"])
     answers = sweep(team.callers["deploy follower"], api_sweep.requests(shop, "shop"))
     assert not [leak for _, answer in answers for leak in team.leaks(answer)]
     assert team.shop.marks_in(b"".join(answer.body for _, answer in answers)) >= {"config", "variable", "label", "log"}

@@ -401,6 +401,16 @@ async def test_the_history_has_the_error_of_a_task_that_fails_its_release(shop):
 
 
 @story()
+async def test_a_release_that_ends_a_watch_begins_at_once(shop):
+    await shop.deploy_twice()
+    release = asyncio.ensure_future(shop.deploy())
+    await shop.cluster.until(lambda: shop.entry.number == 3, 100)
+    await asyncio.sleep(0.3)
+    assert shop.entry.site or shop.entry.baseline
+    await release
+
+
+@story()
 async def test_a_change_by_another_client_ends_the_watch(shop):
     def relabel(tx):
         service = tx.by_name(Service, "shop_web")

@@ -57,13 +57,21 @@ class ReleaseLoop(SingleLoop):
 
     def concerns(self, change: Change) -> bool:
         obj = change.new or change.old
+        return change.kind is Release and (obj.id in self._drivers) != (change.new is not None and obj.is_active)
+
+    def _changed(self, changes: list[Change]) -> None:
+        super()._changed(changes)
+        for change in changes:
+            self._wake_drivers(change)
+
+    def _wake_drivers(self, change: Change) -> None:
+        obj = change.new or change.old
         if change.kind in (Service, Task) and self._drivers:
             stack = (obj.spec.labels if change.kind is Service else obj.service_labels).get(STACK)
             for driver in (it for it in self._drivers.values() if it.stack == stack):
                 driver.wake()
         elif change.kind is Release and obj.id in self._drivers:
             self._drivers[obj.id].wake()
-        return change.kind is Release and (obj.id in self._drivers) != (change.new is not None and obj.is_active)
 
     async def reconcile(self) -> None:
         active = {it.id: it for it in self._store.view().find(Release, active="yes")}

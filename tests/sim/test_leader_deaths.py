@@ -44,3 +44,11 @@ def test_a_release_ends_as_it_would_have_after_the_death_of_the_leader(name):
         *_, result = check(project, *earlier, replace(step, leader_dies_after=entry))
         assert result.code == undisturbed.code, f"after entry {entry}:\n{result.text}"
     print(f"{name}: {len(entries)} entries")
+
+
+def test_a_new_leader_gives_no_time_to_start_to_a_task_that_has_passed_the_site_check():
+    project, step = Project(proxy=True, visitors=True), Deploy(flaw=Flaw.OLD_NAME)
+    *_, undisturbed = check(project, Deploy(), step)
+    for entry in range(undisturbed.entries // 3, undisturbed.entries * 2 // 3, 3):
+        *_, result = check(project, Deploy(), replace(step, leader_dies_after=entry))
+        assert result.seconds < undisturbed.seconds + 30, f"after entry {entry}:\n{result.text}"

@@ -73,3 +73,11 @@ def test_a_new_worker_gets_the_digest_that_the_minimum_age_gives_the_application
             assert [declared[it].version.number for it in ("web", "worker")] == [is_old_enough] * 2
 
     check(WIKI, Install(), Publish(is_seen=is_old_enough), Publish(is_seen=False), AddWorker())
+
+
+def test_an_untried_version_is_still_due_after_a_rollback_to_a_digest_that_no_check_has_seen():
+    unseen = Publish(flaw=Flaw.DROP_AND_CRASH, is_seen=False), Update()
+    failed = Publish(flaw=Flaw.CRASH), Update()
+    steps = *unseen, *failed, ReturnWithData(), *failed, Update(), ReturnWithData(), Update()
+    *_, update = check(WIKI, Install(has_files=True), SetDefaultBackups(), *steps)
+    assert "~ service shop_web" in update.text

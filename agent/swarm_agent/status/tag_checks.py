@@ -95,10 +95,7 @@ class TagChecker(SingleLoop):
             if resolved is not None and resolved.parts is not None:
                 seen = replace(seen.add_sighting(resolved.digest, tx.now), parts=resolved.parts[:MOST_PARTS])
             if resolved is not None:
-                unseen = running - {it.digest for it in seen.sightings}
-                seen = replace(
-                    seen, unseen={digest: seen.unseen.get(digest, tx.now) for digest in sorted(unseen - {""})}
-                )
+                seen = seen.add_unseen(running - {""}, tx.now)
             tx.update(seen) if before is not None else tx.create(seen)
 
         await self._store.update(store)

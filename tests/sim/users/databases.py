@@ -42,7 +42,8 @@ class UpgradeDatabase(_Release):
         if user.installation is None:
             return
         act = await self.deploy(user)
-        had_run = act.before.runs(act.before.declared) and "/" in act.before.pages
+        had_run = "/" in act.before.pages and act.before.runs(act.before.declared)
+        had_run = had_run and not act.before.declared["db"].image.endswith("-crash")  # it is up between two crashes
         if self.ending == "missing" and had_run and act.is_undisturbed:
             is_back = act.after.running.get("db") == act.before.running["db"]
             require(is_back, 3, "a database is down for an image that never started")

@@ -66,8 +66,6 @@ class _CheckMemory:
     digests: set[str] = field(default_factory=set)  # of the route tables since it began; other stacks change them too
     is_table_served: bool = False
     was_down: bool = False  # visitors may have met a backend that was still starting
-    proven: frozenset[str] = frozenset()  # the new tasks with which an earlier round has passed
-    passed: frozenset[str] = frozenset()  # the same, with this round
 
 
 class SiteChecks:
@@ -85,7 +83,7 @@ class SiteChecks:
             return _PASSED
         if entry.site is None or entry.site.question != question:
             await store.update(partial(_begin_check, id_=id_, question=question))
-            self._memory = _CheckMemory(proven=self._memory.passed, passed=self._memory.passed)
+            self._memory = _CheckMemory()
         view, memory = store.view(), self._memory
         entry = history.find_running(view, id_)
         if entry.site is None:
@@ -104,15 +102,17 @@ class SiteChecks:
         memory.is_table_served = memory.is_table_served or site.is_table_served(memory.digests)
         memory.was_down = memory.was_down or (not question.round and site.is_backend_starting())
         result = site.judge(memory)
+        passed = entry.site.passed
         if result.state is CheckState.PASSED:
-            memory.passed = frozenset(task.id for task in list_new_tasks(view, entry))
+            passed = sorted(task.id for task in list_new_tasks(view, entry))
         if memory.was_down and result.state is CheckState.PASSED:
             result = replace(result, evidence=f"{result.evidence}; {_GAP}", doubtful=True)
         if result.state is not CheckState.CHECKING:
             memory.decided = _now()
-        if result.state is not noted.state or (result != noted and _now() - memory.noted >= NOTE_PERIOD):
+        is_news = result.state is not noted.state or passed != entry.site.passed
+        if is_news or (result != noted and _now() - memory.noted >= NOTE_PERIOD):
             memory.noted = _now()
-            await store.update(partial(_note_result, id_=id_, check=SiteCheck(question, result)))
+            await store.update(partial(_note_result, id_=id_, check=replace(entry.site, result=result, passed=passed)))
         return result
 
 
@@ -120,7 +120,8 @@ def _begin_check(tx: Tx, id_: str, question: SiteQuestion) -> None:
     entry = history.find_running(tx, id_)
     if question.phase is SitePhase.AFTER and entry.baseline is None:
         raise Conflict(f'deployment {entry.number} of {entry.stack} has no baseline; finish the phase "before" first')
-    tx.update(replace(entry, site=SiteCheck(question)))
+    passed = entry.site.passed if entry.site is not None else []
+    tx.update(replace(entry, site=SiteCheck(question, proven=passed, passed=passed)))
 
 
 def _note_baseline(tx: Tx, id_: str, baseline: Baseline) -> None:
@@ -169,7 +170,7 @@ class _SiteLook:
             return self._fail(evidence, is_down=True)
         if not self._orders:
             return _PASSED
-        start_seconds = choose_start_seconds(self._view, self._entry, memory.proven)
+        start_seconds = choose_start_seconds(self._view, self._entry)
         unheard = Verdict.OPEN if self._waited < ROUTER_WAIT else Verdict.ODD
         judgements = list(self._judge_routes(start_seconds, unheard))
         is_down = verdicts.pick_worst(judgements).verdict >= Verdict.OPEN

@@ -6,7 +6,7 @@ health check runs only once it is healthy, and the cluster probes a routed servi
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 
 from swarm_agent.manager import history
 from swarm_agent.manager.orchestrator.answer_checks import is_being_checked
@@ -29,8 +29,9 @@ def list_new_tasks(view: Reader, entry: Deployment) -> list[Task]:
     return [task for task in tasks if is_live(task) and not has_ended(task) and created_ns(task) >= began]
 
 
-def choose_start_seconds(view: Reader, entry: Deployment, proven: Collection[str]) -> float:
-    """Return the time that the site gets. `proven`: the tasks with which it has passed an earlier round."""
+def choose_start_seconds(view: Reader, entry: Deployment) -> float:
+    """Return the time that the site gets. A task with which it has passed an earlier round has started."""
+    proven = set(entry.site.proven) if entry.site is not None else set()
     services = {service.spec.name: service for service in history.services_of(view, entry.stack)}
     ids = {task.service_id for task in list_new_tasks(view, entry) if task.id not in proven}
     renewed = [service for service in services.values() if service.id in ids]

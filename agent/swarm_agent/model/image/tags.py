@@ -54,6 +54,13 @@ class ImageTag(Stored, frozen=True):
             return replace(self, sightings=self.sightings[: digests.index(digest) + 1])
         return replace(self, sightings=[*self.sightings, Sighting(digest, now)][-MOST_SIGHTINGS:])
 
+    def add_unseen(self, running: set[str], now: str) -> ImageTag:
+        """A digest that no service runs any more keeps its time, because a rollback can bring it back."""
+        since = dict.fromkeys(running, now) | self.unseen
+        former = sorted(since.keys() - running, key=since.__getitem__)[-MOST_SIGHTINGS:]
+        unseen = {*running, *former} - {it.digest for it in self.sightings}
+        return replace(self, unseen={digest: since[digest] for digest in sorted(unseen)})
+
 
 class TagState(enum.StrEnum):
     CURRENT = "current"

@@ -38,6 +38,8 @@ class SiteCheck(Object, frozen=True):
 
     question: SiteQuestion
     result: SiteResult = SiteResult()
+    proven: list[str] = []  # the new tasks with which an earlier round has passed
+    passed: list[str] = []  # the same, with this round
 
 
 class RecordedAnswer(Object, frozen=True):

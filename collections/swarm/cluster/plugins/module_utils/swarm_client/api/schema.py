@@ -1527,6 +1527,8 @@ class Silence(TypedDict, total=False):
 class SiteCheck(TypedDict, total=False):
     Question: SiteQuestion
     Result: SiteResult
+    Proven: list[str]
+    Passed: list[str]
 
 
 class SiteQuestion(TypedDict, total=False):

@@ -6,6 +6,7 @@ BIN    := $(VENV)/bin
 HOSTS  ?= 3
 ENGINE ?= 28.5
 ROUTER  = false
+BACKUPS = false
 # The command line sets these; the environment does not.
 SHARE =
 NAME  =
@@ -39,13 +40,14 @@ $(VENV)/.made: .python-version pyproject.toml agent/pyproject.toml
 ##@ A cluster on this machine
 
 up: ROUTER = true
+up: BACKUPS = true
 up: hosts ## three hosts on this machine, a cluster on them, a demo service on port 8080 and over HTTPS
 	$(BIN)/ansible-playbook -i $(INVENTORY) site.yml
 	tests/lab/lab images
 	$(BIN)/ansible-playbook -i $(INVENTORY) playbooks/demo.yml
 
 hosts: $(VENV)/.made ## only the bare hosts of `up`, and this machine's engine
-	$(BIN)/ansible-playbook playbooks/lab.yml -e lab_hosts=$(HOSTS) -e lab_engine=$(ENGINE) -e lab_router=$(ROUTER)
+	$(BIN)/ansible-playbook playbooks/lab.yml -e lab_hosts=$(HOSTS) -e lab_engine=$(ENGINE) -e lab_router=$(ROUTER) -e lab_backups=$(BACKUPS)
 
 down: ## remove the hosts and everything that `up` created
 	tests/lab/lab down

@@ -22,7 +22,7 @@ CASES = {
     "first preview": ("swarm deploy --preview {0}", "swarm preview rm {0}"),
 }
 SET_UP = """printf 'DB_PASSWORD=first-value\\n' > .env
-swarm backup on --yes
+HOME=$XDG_CONFIG_HOME swarm backup on --yes
 swarm deploy
 swarm volume backup notes_data
 swarm preview set notes --domain preview.test --seed notes

@@ -62,7 +62,7 @@ def story(lab, tmp_path_factory):
         admin.deploy("-p", "notes-staging", SITE="staging.test", DB_PASSWORD="of-staging")
         first.docker("node update --availability active host1")
         assert visit(first, trust, "https://staging.test/", "seeded row").status == 201
-        admin.type(f"""swarm backup on --yes
+        admin.type(f"""HOME={home} swarm backup on --yes
             swarm volume backup notes-staging_data
             swarm -p notes-staging stop
             swarm preview set notes --domain preview.test --seed notes-staging

@@ -61,12 +61,26 @@ def site_on(owner, host):
     return owner.laptop.run(f"curl -sS --max-time 10 --cacert ca.pem {route}", code=None).lines
 
 
+def assert_backups_are_on(owner):
+    """Nobody has asked for them. The saved passwords are those that the cluster uses."""
+    [volumes], [state] = (list(owner.laptop.home.glob(f"swarm-{kind}-*.key")) for kind in ("backups", "state"))
+    printed = "\n".join(line for _when, line in owner.reader.transcript)
+    logged = (owner.laptop.home / ".config/swarm/clusters/default/ansible.log").read_text()
+    for file in (volumes, state):
+        assert str(file) in printed and file.stat().st_mode & 0o777 == 0o600
+        assert file.read_text().strip() not in printed + logged
+    assert "notes_data" in owner.reader.type("swarm backup status")
+    assert "on already" in owner.reader.type(f"swarm backup on --password-file {volumes} --state-password-file {state}")
+    assert "saved" in owner.reader.type("swarm state backup")
+
+
 def test_one_server_gets_a_site_with_https_and_updates_it(lab, owner):
     owner.follow(FIRST_SITE["Install the command"] + FIRST_SITE["Set up the server"])
     stand_ins.load(lab.home, "host1")
     owner.follow(FIRST_SITE["Deploy the application"] + FIRST_SITE["Open the site"])
     print(f"the commands up to the site's first answer took {owner.reader.seconds:.0f} s")
     assert len(nodes(lab.host("host1"))) == 1
+    assert_backups_are_on(owner)
     begin = len(owner.reader.transcript)
     owner.follow(FIRST_SITE["Change it"])
     record(owner, owner.reader.transcript[begin:])

@@ -76,7 +76,7 @@ def read_state(project, words=""):
 
 def test_default_backups_restart_no_task_and_pass_their_proof(wiki, tmp_path):
     tasks = wiki.admin.running("db")
-    told = wiki.admin.type(f"swarm backup on --yes --password-file {tmp_path}/new.key")
+    told = wiki.admin.type(f"HOME={tmp_path} swarm backup on --yes --password-file {tmp_path}/new.key")
     assert "wiki_data" in told and "disk space" in told
     wiki.job.type("swarm volume backup wiki_data")
     assert "PG_VERSION" in wiki.job.type("swarm volume files wiki_data")

@@ -79,6 +79,7 @@ class NotesCluster:
         foreign = ("DOCKER_", "SWARM_", "COMPOSE_", "ANSIBLE_")
         return {name: text for name, text in os.environ.items() if not name.startswith(foreign)} | {
             "PATH": f"{ssh_folder(self.lab.home)}:{Path(sys.executable).parent}:{os.environ['PATH']}",
+            "HOME": str(self.folder),
             "XDG_CONFIG_HOME": str(self.config),
             "DOCKER_CONFIG": str(self.folder / "docker"),
         }
@@ -96,7 +97,6 @@ class NotesCluster:
         first.engine("save", "--output", str(self._images), *stand_ins.RECIPES, timeout=300)
         self.give_images(others)
         self.run(f"swarm init {self.servers(*self.lab.hosts)}")
-        self.run("swarm backup on --yes")
         self.run("swarm deploy")
         self.root = self.run("swarm route ca").out
         self.fingerprint = eventually(lambda: self.served_by(first.name)[0], 120)

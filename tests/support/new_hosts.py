@@ -145,5 +145,6 @@ def _write_inventory(home: Home, managers: int) -> None:
         lab_members=home.load().hosts,
         lab_registry=registry.ADDRESS,
         lab_router=False,
+        lab_backups=False,
     )
     home.inventory.write_text(text)

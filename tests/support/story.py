@@ -26,6 +26,8 @@ def deployed(home, preparation=PAGE["On this machine"]):
         reader.type("swarm encryption on")  # as on rented servers, whose addresses are public
         assert "ssh://" in reader.type("swarm cluster ls")
         reader.type(f"HOME={home}")
+        if preparation[0].command != "make up":
+            reader.type("swarm backup on --yes")
         reader.follow(PAGE["Deploy"])
         yield reader
 

@@ -14,7 +14,6 @@ from swarm_agent.manager.backups import (
     search,
     set_restores,
     sets,
-    steps,
 )
 from swarm_agent.manager.backups import recovery as recoveries
 from swarm_agent.manager.backups.cluster_state import find_subject
@@ -36,6 +35,7 @@ from swarm_agent.model.backup.backups import STATE, BackupCause, BackupState
 from swarm_agent.model.errors import BadRequest, Conflict
 from swarm_agent.store.tx import Tx
 
+from . import state_password
 from .backup_expiry import predict_expiry
 from .context import Context
 from .message import Response, json_response
@@ -135,7 +135,7 @@ async def recovery(context: Context) -> Response:
 
 async def plan_state(context: Context) -> Response:
     labels = context.request.json(StatePlanRequest).labels
-    await context.store.update(lambda tx: steps.declare_state(tx, cluster_state.read_state_plan(tx, labels)))
+    await context.store.update(lambda tx: state_password.set_plan(tx, cluster_state.read_state_plan(tx, labels)))
     return json_response({})
 
 

@@ -2,14 +2,11 @@
 
 from __future__ import annotations
 
-import base64
-import hmac
-
 from msgspec.structs import replace
 
 from swarm_agent.access import previews
 from swarm_agent.manager.backups.cluster_state import MIN_SECRET
-from swarm_agent.manager.control import backup_plans, default_plans, secrets
+from swarm_agent.manager.control import backup_plans, default_plans
 from swarm_agent.manager.volumes import listing
 from swarm_agent.model.backup import backup_labels
 from swarm_agent.model.backup.backups import STATE, BackupState
@@ -21,17 +18,15 @@ from swarm_agent.model.backup.default_backups import (
 )
 from swarm_agent.model.backup.offsite import NEEDS_PASSWORD
 from swarm_agent.model.errors import BadRequest, Conflict, refusing
-from swarm_agent.model.ids import new_id
-from swarm_agent.model.objects import Secret
-from swarm_agent.model.specs import SecretSpec
+from swarm_agent.model.objects import Cluster, Secret
 from swarm_agent.model.volume.volumes import Volume
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
 from swarm_client.rules.keep_rules import describe_keep
 
+from . import state_password
 from .context import Context
 from .message import Response, json_response
-from .objects import RNG
 
 PASSWORD_SECRET = "swarm-backup-password"
 
@@ -42,7 +37,7 @@ class NeedsDefaultPassword(BadRequest):
 
 async def report(context: Context) -> Response:
     view = await context.store.read()
-    return json_response(_describe(view, _read_setting(view)))
+    return json_response(_make_report(view, _read_setting(view)))
 
 
 async def declare(context: Context) -> Response:
@@ -55,7 +50,9 @@ async def declare(context: Context) -> Response:
 
 async def turn_off(context: Context) -> Response:
     def store(tx: Tx) -> None:
-        if (setting := default_plans.find_setting(tx)) is not None:
+        if (setting := tx.get(DefaultBackups, DefaultBackups.ID)) is None:
+            tx.create(DefaultBackups(id=DefaultBackups.ID))
+        elif setting.is_on:
             tx.update(replace(setting, is_on=False))
 
     await context.store.update(store)
@@ -66,29 +63,51 @@ def _read_setting(view: Reader) -> DefaultBackups:
     return view.get(DefaultBackups, DefaultBackups.ID) or DefaultBackups(id=DefaultBackups.ID)
 
 
+def _is_new_cluster(view: Reader) -> bool:
+    return not view.all(DefaultBackups) and any(cluster.starts_with_backups for cluster in view.all(Cluster))
+
+
+def _make_report(view: Reader, setting: DefaultBackups) -> DefaultBackupsReport:
+    return replace(
+        _describe(view, setting),
+        is_undecided=not view.all(DefaultBackups),
+        is_new_cluster=_is_new_cluster(view),
+        lacks_state_backups=view.get(BackupState, STATE) is None,
+    )
+
+
 def _turn_on(tx: Tx, request: DefaultBackupsRequest) -> DefaultBackupsReport:
     """Raises BadRequest and Conflict."""
     before = _read_setting(tx)
-    setting = replace(before, is_on=True, keep=request.keep or before.keep, zone=request.zone or before.zone)
-    timed = default_plans.complete_labels(replace(before, password_secret="-", zone=setting.zone), {}, "")
-    if len(setting.zone.split()) != 1 or backup_labels.plan_of(timed) is None:
-        raise BadRequest(f"{setting.zone[:80]!r} is not a time zone; write e.g. Europe/Berlin")
-    setting = replace(setting, password_secret=_store_password(tx, before, request.password.strip().encode()))
+    first_zone = request.first_zone if _is_new_cluster(tx) and _is_zone(request.first_zone) else ""
+    zone = request.zone or first_zone or before.zone
+    if not _is_zone(zone):
+        raise BadRequest(f"{zone[:80]!r} is not a time zone; write e.g. Europe/Berlin")
+    secret = _store_password(tx, before, request.password.strip().encode())
+    setting = replace(before, is_on=True, keep=request.keep or before.keep, zone=zone, password_secret=secret)
     with refusing(kind=BadRequest):
         backup_labels.read_plan(default_plans.complete_labels(setting, {}, ""))
-    if setting != before:
+    if changed := setting != before:
         tx.update(setting) if before.version.index else tx.create(setting)
-    return replace(_describe(tx, setting), changed=setting != before)
+    if request.state_password.strip():
+        password = state_password.choose(tx, request.state_password)
+        changed |= state_password.turn_on(tx, password, is_generated=request.state_password_is_generated)
+    return replace(_make_report(tx, setting), changed=changed)
+
+
+def _is_zone(name: str) -> bool:
+    labels = default_plans.complete_labels(DefaultBackups(password_secret="-", zone=name), {}, "")
+    return len(name.split()) == 1 and backup_labels.plan_of(labels) is not None
 
 
 def _store_password(tx: Tx, before: DefaultBackups, password: bytes) -> str:
     """Return the name of the secret."""
     present = tx.by_name(Secret, before.password_secret) if before.password_secret else None
-    if present is not None and (not password or _holds(present, password)):
+    if present is not None and (not password or state_password.holds(tx, present.spec.name, password)):
         return present.spec.name
     if not password:
         raise NeedsDefaultPassword("default backups need a password")
-    if present is not None and any(present.spec.name in it.passwords for it in tx.all(BackupState)):
+    if present is not None and any(_depends_on(state, present.spec.name) for state in tx.all(BackupState)):
         raise Conflict(
             f"the default backups have another password, which is in secret {present.spec.name}",
             remedy="give that password, or none",
@@ -96,15 +115,15 @@ def _store_password(tx: Tx, before: DefaultBackups, password: bytes) -> str:
     if len(password) < MIN_SECRET:
         raise BadRequest(f"the password of the default backups must have at least {MIN_SECRET} bytes")
     state = tx.get(BackupState, STATE)
-    if state and (of_state := tx.by_name(Secret, state.plan.password_secret)) and _holds(of_state, password):
+    if state is not None and state_password.holds(tx, state.plan.password_secret, password):
         raise BadRequest("that is the password of the state backups, which workers must not get; choose another")
-    name = f"{PASSWORD_SECRET}-{new_id(RNG)[:6]}" if tx.by_name(Secret, PASSWORD_SECRET) else PASSWORD_SECRET
-    secrets.create(tx, Secret, SecretSpec(name=name, data=base64.b64encode(password).decode()), RNG)
-    return name
+    return state_password.store_secret(tx, PASSWORD_SECRET, password)
 
 
-def _holds(secret: Secret, password: bytes) -> bool:
-    return hmac.compare_digest(base64.b64decode(secret.spec.data).strip(), password)
+def _depends_on(state: BackupState, secret: str) -> bool:
+    """A first backup creates its repository, also if it then fails."""
+    has_begun = state.job is not None or bool(state.copies)
+    return secret in state.passwords or (has_begun and state.plan.password_secret == secret)
 
 
 def _describe(view: Reader, setting: DefaultBackups) -> DefaultBackupsReport:

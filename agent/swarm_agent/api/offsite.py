@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import base64
 import time
 
 from msgspec.structs import replace
@@ -11,12 +10,10 @@ from msgspec.structs import replace
 from swarm_agent.backups.errors import BackupError
 from swarm_agent.backups.key_rights import probe_rights
 from swarm_agent.backups.offsite import probe
-from swarm_agent.manager.backups import cluster_state, offsite, offsite_health, steps
-from swarm_agent.manager.control import secrets
-from swarm_agent.model.backup import backup_labels
+from swarm_agent.manager.backups import offsite, offsite_health
 from swarm_agent.model.backup.backup_keys import read_keys
 from swarm_agent.model.backup.backup_messages import Access
-from swarm_agent.model.backup.backups import CLUSTER, STATE, STATE_KEEP, STATE_SCHEDULE, BackupState
+from swarm_agent.model.backup.backups import STATE
 from swarm_agent.model.backup.offsite import (
     MAX_SECRET,
     NEEDS_PASSWORD,
@@ -28,18 +25,16 @@ from swarm_agent.model.backup.offsite import (
     read_address,
 )
 from swarm_agent.model.errors import BadRequest, Conflict, refusing
-from swarm_agent.model.ids import new_id
-from swarm_agent.model.objects import Cluster, Secret
-from swarm_agent.model.specs import SecretSpec
+from swarm_agent.model.objects import Cluster
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
 from swarm_agent.system.background import end
 
+from . import state_password
 from .context import Context
 from .message import Response, json_response
 from .objects import RNG
 
-PASSWORD_SECRET = "swarm-state-password"
 RIGHTS_SECONDS = 18.0  # the API answers within 20 seconds
 
 
@@ -55,11 +50,11 @@ async def declare(context: Context) -> Response:
     """A setting is stored only if its repository works. So a mistyped key does not end the copies."""
     request, view = context.request.json(OffsiteRequest), await context.store.read()
     repository, known = _checked(request), offsite.get_setting(view)
-    password = offsite.read_state_password(view, request.password)
-    if not password:
-        raise NeedsPassword("the off-site copy needs state backups, which are off; give a password for them")
-    if len(password.strip()) < cluster_state.MIN_SECRET:
-        raise BadRequest(f"the password of the state backups must have at least {cluster_state.MIN_SECRET} bytes")
+    if not (password := state_password.choose(view, request.password)):
+        raise NeedsPassword(
+            "the off-site copy needs a password for the state backups; give a new one, or the one in the file "
+            "swarm-state-CLUSTER.key if you have it"
+        )
     access = Access(f"{repository}/{STATE}", password, request.keys.encode())
     is_same = known is not None and (known.repository, known.secret.strip()) == (repository, request.keys.strip())
     is_paused, was_append_only = known is not None and known.paused, known is not None and known.append_only
@@ -75,10 +70,9 @@ async def declare(context: Context) -> Response:
         return json_response(OffsiteChange(changed=False, rights=rights))
 
     def store(tx: Tx) -> None:
-        if offsite.read_state_password(tx, request.password) != password:
+        if state_password.choose(tx, request.password) != password:
             raise Conflict("the state backups have changed meanwhile; try again")
-        if tx.get(BackupState, STATE) is None:
-            _turn_on_state_backups(tx, password)
+        state_password.turn_on(tx, password)
         offsite.set_repository(tx, repository, request.keys, RNG, append_only=rights.append_only)
 
     if not request.dry_run:
@@ -142,21 +136,6 @@ async def _test(view: Reader, access: Access, *, dry_run: bool) -> None:
             f"{access.repository} has the state backups of cluster {min(clusters)}; "
             "use another path, or restore that cluster"
         )
-
-
-def _turn_on_state_backups(tx: Tx, password: bytes) -> None:
-    name, data = PASSWORD_SECRET, base64.b64encode(password).decode()
-    earlier = tx.by_name(Secret, name)
-    if earlier is None or earlier.spec.data != data:
-        name += f"-{new_id(RNG)[:6]}" if earlier is not None else ""
-        secrets.create(tx, Secret, SecretSpec(name=name, data=data), RNG)
-    labels = {
-        backup_labels.REPOSITORY: CLUSTER,
-        backup_labels.PASSWORD: name,
-        backup_labels.SCHEDULE: STATE_SCHEDULE,
-        backup_labels.KEEP: STATE_KEEP,
-    }
-    steps.declare_state(tx, cluster_state.read_state_plan(tx, labels))
 
 
 async def turn_off(context: Context) -> Response:

@@ -476,6 +476,8 @@ class Cluster(Stored, frozen=True):
     # What the hosts are told to do. It follows the label swarm.encryption (manager/encryption_switch.py).
     encryption: EncryptionStage = msgspec.field(default=EncryptionStage.OFF, name="_Encryption")
     recovery: QuorumRecovery | None = msgspec.field(default=None, name="_Recovery")  # see node/dismissal.py
+    # It was created by an agent of 0.11 or later, and not restored. So site.yml may turn its backups on unasked.
+    starts_with_backups: bool = msgspec.field(default=False, name="_StartsWithBackups")
 
     @property
     def wanted_root(self) -> tuple[str, str]:

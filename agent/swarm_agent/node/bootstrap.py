@@ -165,6 +165,7 @@ def found(settings: InitRequest, state: SavedState, hostname: str, root: Authori
         gossip_keys=[base64.b64encode(rng.randbytes(32)).decode()],
         row_key=new_key(),
         rows_signed=True,
+        starts_with_backups=True,
         encryption=EncryptionStage.ON if wants_encryption(spec.labels) else EncryptionStage.OFF,
     )
     node_spec = NodeSpec(availability=settings.availability)

@@ -166,9 +166,8 @@ def take_over(tx: Tx, state: SavedState, hostname: str) -> None:
     sole_manager(tx, state.node_id)
     offsite.pause_restored_copy(tx)
     for cluster in tx.all(Cluster):
-        if state.node_id in cluster.blacklisted:
-            kept = {id_: until for id_, until in cluster.blacklisted.items() if id_ != state.node_id}
-            tx.update(replace(cluster, blacklisted=kept))
+        kept = {id_: until for id_, until in cluster.blacklisted.items() if id_ != state.node_id}
+        tx.update(replace(cluster, blacklisted=kept, starts_with_backups=False))
 
 
 def give_up_hosts(tx: Tx, node_id: str, progress: str, gossip_key: bytes) -> None:

@@ -7,6 +7,7 @@ The hosts keep the backups, in the repository `cluster`. `swarm volume` lists, m
 
 from __future__ import annotations
 
+from functools import partial
 from pathlib import Path
 
 from rich.console import Console
@@ -18,9 +19,12 @@ from swarm_client.api.client import Client
 from swarm_client.api.objects import inspect_cluster
 from swarm_client.api.schema import DefaultBackupsReport
 from swarm_client.operations import default_backups
+from swarm_client.resources import saved_passwords
+from swarm_client.resources.saved_passwords import STATE, VOLUMES
+from swarm_client.rules.local_zone import read_local_zone
 from swarm_client.rules.words import format_size
 
-from .password_files import make_password, parse_file_name, read_text, write_password
+from .password_files import is_missing, parse_file_name, read_or_make, write_password
 
 
 def add_commands(commands: Commands) -> None:
@@ -33,12 +37,23 @@ def add_commands(commands: Commands) -> None:
         "--password-file",
         type=parse_file_name,
         metavar="FILE",
-        help="the password; the first time, a missing file gets a new one (default: ~/swarm-backups-CLUSTER.key)",
+        help="the password of the volumes' backups; until there are backups, a missing file gets a new one "
+        "(default: ~/swarm-backups-CLUSTER.key)",
+    )
+    parser.add_argument(
+        "--state-password-file",
+        type=parse_file_name,
+        metavar="FILE",
+        help="the password of the state backups; it replaces a generated one (default: ~/swarm-state-CLUSTER.key)",
     )
     parser.add_argument(
         "--keep", help="retention rules, as in the label swarm.backup.keep (at first: daily=7,weekly=4)"
     )
-    parser.add_argument("--timezone", metavar="ZONE", help="the backups run from 1:00 to 5:00 there (at first: UTC)")
+    parser.add_argument(
+        "--timezone",
+        metavar="ZONE",
+        help="the backups run from 1:00 to 5:00 there (at first: this machine's zone in a new cluster, else UTC)",
+    )
     parser.add_argument(
         "--dry-run", action="store_true", help="show the volumes and the disk space, and change nothing"
     )
@@ -51,6 +66,7 @@ def on(
     client: Client,
     console: Console,
     password_file: Path | None,
+    state_password_file: Path | None,
     keep: str | None,
     timezone: str | None,
     dry_run: bool,
@@ -58,13 +74,25 @@ def on(
 ) -> None:
     """Show the volumes and the disk space that their backups need, ask, and turn default backups on.
 
-    No task restarts. Keep a copy of the password outside the cluster."""
-    is_first = not default_backups.read_status(client)["PasswordSecret"]
-    if is_first and password_file is None:
-        password_file = Path.home() / f"swarm-backups-{inspect_cluster(client)['ID'][:12]}.key"
-    is_new = is_first and password_file is not None and str(password_file) != "-" and not password_file.exists()
-    password = make_password() if is_new else read_text(str(password_file)) if password_file else ""
-    plan = default_backups.turn_on(client, password, keep or "", timezone or "", dry_run=True)
+    It also turns state backups on, if the cluster has none. No task restarts. Keep a copy of both passwords outside the
+    cluster."""
+    before = default_backups.read_status(client)
+    named = {kind: path for kind, path in ((VOLUMES, password_file), (STATE, state_password_file)) if path}
+    lacks, cluster_id = default_backups.list_lacking(before), inspect_cluster(client)["ID"]
+    files = {kind: saved_passwords.name_file(kind, cluster_id) for kind in lacks} | named
+    missing = [kind for kind, path in files.items() if is_missing(path)]
+    passwords = {kind: read_or_make(path) for kind, path in files.items()}
+    turn_on = partial(
+        default_backups.turn_on,
+        client,
+        passwords.get(VOLUMES, ""),
+        keep or "",
+        timezone or "",
+        state_password=passwords[STATE] if STATE in named else "",
+        generated=passwords,
+        first_zone=read_local_zone(),
+    )
+    plan = turn_on(dry_run=True)
     _show_volumes(console, plan)
     lines, warnings = default_backups.describe_space(client, plan)
     for line in (*lines, *(f"Warning: {text}" for text in warnings)) if plan["Changed"] else ():
@@ -73,13 +101,17 @@ def on(
         console.print("Nothing was changed." if dry_run else "Default backups are on already, with these settings.")
         return
     ask_on_terminal(f"Make these backups each night, and keep {plan['Keep']}?", yes)
-    if is_new and password_file is not None:
-        write_password(password_file, password)
-        console.print(f"A new password is in {password_file}.")
-    default_backups.turn_on(client, password, keep or "", timezone or "")
+    for kind in missing:
+        write_password(files[kind], passwords[kind])
+        console.print(f"A new password is in {files[kind]}.")
+    after = turn_on()
     console.print("Default backups are on, also for later volumes. `swarm volume backup VOLUME` makes one at once.")
-    if is_first:
-        console.print("Keep a copy of the password outside the cluster: nobody can read the backups without it.")
+    if before["PasswordSecret"] not in ("", after["PasswordSecret"]):
+        console.print("The volumes' former password opens no backup.")
+    if STATE in named and STATE not in lacks:
+        console.print("No other password opens the state backups from now on.")
+    for line in saved_passwords.describe_files({kind: path for kind, path in files.items() if str(path) != "-"}):
+        console.print(line)
 
 
 def status(client: Client, console: Console, as_json: bool) -> None:
@@ -95,12 +127,12 @@ def status(client: Client, console: Console, as_json: bool) -> None:
 
 
 def off(client: Client, console: Console, yes: bool) -> None:
-    """Turn default backups off. The existing backups and their password stay."""
+    """Turn default backups off. The existing backups and their password stay, and so do state backups."""
     report = default_backups.read_status(client)
     if report["IsOn"]:
         names = ", ".join(it["Name"] for it in report["Volumes"] if it["Schedule"]) or "later volumes"
         ask_on_terminal(f"Stop the nightly backups of {names}?", yes)
-        default_backups.turn_off(client)
+    default_backups.turn_off(client)
     console.print("Default backups are off.")
 
 

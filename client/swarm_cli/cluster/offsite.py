@@ -12,6 +12,7 @@ from pathlib import Path
 
 from rich.console import Console
 
+from swarm_agent.model.backup.default_backups import GENERATED_STATE_SECRET
 from swarm_agent.model.backup.offsite import read_address
 from swarm_cli.questions import add_yes, ask_on_terminal
 from swarm_cli.table import TextTable
@@ -21,10 +22,11 @@ from swarm_client.api.errors import ClientError, convert_error
 from swarm_client.api.objects import inspect_cluster
 from swarm_client.api.schema import OffsiteStatus
 from swarm_client.operations import offsite
+from swarm_client.resources import saved_passwords
 from swarm_client.rules.remedies import DISASTERS_PAGE
 from swarm_client.rules.words import format_stamp
 
-from .password_files import make_password, parse_file_name, read_text, write_password
+from .password_files import is_missing, parse_file_name, read_or_make, read_text, write_password
 from .volume_text import age
 
 
@@ -45,9 +47,8 @@ def add_commands(commands: Commands) -> None:
         "--password-file",
         type=parse_file_name,
         metavar="FILE",
-        help="file with the password of the state backups; if state backups are off and the file is missing, "
-        "a new password is written to it "
-        "(default: ~/swarm-state-CLUSTER.key)",
+        help="file with the password of the state backups; the first time, it replaces a generated password, "
+        "and a missing file gets a new one (default: ~/swarm-state-CLUSTER.key)",
     )
     add_yes(parser)
     add_json(add_verb(actions, "status", status, "show which backups have an off-site copy"))
@@ -72,14 +73,21 @@ def set_repository(
     before = offsite.read_status(client)
     if before["Repository"] not in ("", repository):
         ask_on_terminal(f"Stop copying to {before['Repository']}, and delete its keys from the cluster?", yes)
-    if not before["PasswordSecret"]:
-        password_file = password_file or Path.home() / f"swarm-state-{inspect_cluster(client)['ID'][:12]}.key"
-        if not password_file.exists():
-            write_password(password_file, make_password())
+    former = before["PasswordSecret"]
+    # The user must hold the password, so a generated one counts only if this machine has it.
+    if not former or (former.startswith(GENERATED_STATE_SECRET) and not before["Repository"]):
+        password_file = password_file or saved_passwords.name_file(saved_passwords.STATE, inspect_cluster(client)["ID"])
+        password = read_or_make(password_file)
+        if is_missing(password_file):
+            offsite.set_repository(client, repository, keys, password, dry_run=True)  # a refusal leaves no useless file
+            write_password(password_file, password)
             console.print(f"A new password for the state backups is in {password_file}.")
-    password = read_text(str(password_file)) if password_file is not None else ""
+    else:
+        password = read_text(str(password_file)) if password_file is not None else ""
     change = offsite.set_repository(client, repository, keys, password)
     found = offsite.read_status(client)
+    if former not in ("", found["PasswordSecret"]):
+        console.print("This password replaces the generated one, which opens no state backup from now on.")
     _print_what_to_keep(console, found, password_file)
     console.print(offsite.describe_rights(change["Rights"]))
     if not change["Changed"] and not found["Paused"]:

@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import argparse
-import os
-import secrets
 from pathlib import Path
 
 from swarm_agent.model.backup.offsite import MAX_SECRET
 from swarm_client.api.errors import ClientError, convert_error
+from swarm_client.resources import saved_passwords
 
 from .console import read_input
 
@@ -33,16 +32,16 @@ def read_text(name: str) -> str:
     return text
 
 
-def make_password() -> str:
-    return secrets.token_hex(32)
+def read_or_make(path: Path) -> str:
+    """Return the password in a file, or a new one if the file is missing. It writes nothing."""
+    return saved_passwords.make_password() if is_missing(path) else read_text(str(path))
+
+
+def is_missing(path: Path) -> bool:
+    return str(path) != "-" and not path.exists()
 
 
 def write_password(path: Path, password: str) -> None:
     """It is on the disk before the cluster uses it, and it never reaches a terminal or a log."""
-    with (
-        convert_error(OSError, f"cannot write {path}", remedy="name another file with --password-file"),
-        os.fdopen(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "w") as file,
-    ):
-        file.write(f"{password}\n")
-        file.flush()
-        os.fsync(file.fileno())
+    with convert_error(OSError, f"cannot write {path}", remedy="name another file with --password-file"):
+        saved_passwords.write_password(path, password)

@@ -87,7 +87,7 @@ def set_plan(
         ask_on_terminal(f"State backups go to {present}. Replace all their settings, with the retention {keep}?", yes)
     labels = {REPOSITORY: repository, PASSWORD: password, KEYS: keys, SCHEDULE: schedule, KEEP: keep}
     client.post(PLAN, {"Labels": {name: text for name, text in labels.items() if text is not None}})
-    console.print(f"State backups are on. Keep a copy of secret {password} outside the cluster.")
+    console.print(f"State backups are on. Keep a copy of secret {password} outside the cluster: a restore needs it.")
     backup(client, console, init=False, cancel=False)
 
 

@@ -23,6 +23,7 @@ def add_commands(commands: Commands) -> None:
     init = _with_playbook(add_verb(commands, "init", joining.init, "turn servers into a cluster"))
     init.add_argument("addresses", nargs="*", metavar="SERVER", help=_ADDRESS)
     _add_setup(init)
+    init.add_argument("--no-backups", action="store_true", help="leave the default backups off, or turn them off")
     init.add_argument("--inventory-only", action="store_true", help="write the inventory and change no server")
 
     _add_restore(add_verb(commands, "restore", restoring.restore, "restore a lost cluster on empty servers"))

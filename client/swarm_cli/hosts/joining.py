@@ -37,6 +37,7 @@ def init(
     no_router: bool,
     router_address: str | None,
     encryption: str | None,
+    no_backups: bool,
     inventory_only: bool,
     options: argparse.Namespace,
     output: Output,
@@ -45,15 +46,18 @@ def init(
 
     The first three servers become managers. With fewer than three servers, only the first becomes a manager.
     All servers serve HTTP and HTTPS.
+    A new cluster backs up its volumes and its state. The two passwords are saved in your home folder.
     --cluster names the new cluster. Without servers, the command applies your changes to the inventory.
     """
     typed = read_servers(addresses, managers)
     cluster = _cluster_to_set_up(options, bool(typed))
     if not typed and (not cluster.inventory.exists() or managers or no_router or inventory_only):
         raise ClientError("name the servers, as in: swarm init root@192.0.2.11 root@192.0.2.12 root@192.0.2.13")
-    if encryption and inventory_only:
-        raise ClientError("the inventory does not store --encryption; pass that option to the next `swarm init`")
-    # Only this run gets the choice. In the inventory, it would undo a later `swarm encryption on`.
+    if inventory_only and (encryption or no_backups):
+        option = "--encryption" if encryption else "--no-backups"
+        raise ClientError(f"the inventory does not store {option}; pass that option to the next `swarm init`")
+    # Only this run gets the choices. In the inventory, they would undo a later `swarm encryption on` or `backup on`.
+    backups = {"state": "absent"} if no_backups else None
     encrypts = encryption == "on" if encryption else None
     if router_address is not None:
         check_router_address(router_address, no_router, cluster)
@@ -64,7 +68,7 @@ def init(
             return
         operation.log_in(servers)
         operation.refuse_downgrade(servers)
-        nodes = operation.play("site", swarm_cluster_encryption=encrypts).nodes
+        nodes = operation.play("site", swarm_cluster_encryption=encrypts, swarm_default_backups=backups).nodes
         grant_access(operation, servers)
         operation.remember(servers)
         show_nodes(nodes, output)

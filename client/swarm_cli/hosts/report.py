@@ -18,7 +18,7 @@ _SHOWN = 5  # hosts in a line of progress
 # The host that runs these modules is not the one concerned.
 _ABOUT_OTHERS = ("assert", "swarm_node", "swarm_ready", "swarm_recovery", "swarm_restore")
 _PRINTED_BY_VERBS = ("Show the cluster", "Show the plan", "Show the result")
-_DUTIES = "Show the duties"
+_PLAIN_LINES = ("Show the duties", "Show where the passwords are")
 
 
 class Report:
@@ -90,7 +90,7 @@ class Report:
         elif module == "swarm_info":
             self.nodes = result.get("nodes") or self.nodes
             self.services = result.get("services", [])
-        elif module == "debug" and self._task == _DUTIES:
+        elif module == "debug" and self._task in _PLAIN_LINES:
             self._pulse.clear()
             for line in result["msg"]:
                 self._output.line(line)

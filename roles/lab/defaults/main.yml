@@ -13,6 +13,9 @@ lab_managers: 1
 # Whether the inventory makes all hosts HTTP routers.
 lab_router: false
 
+# Whether site.yml turns backups on, as it does elsewhere. Their passwords go into `lab_directory`.
+lab_backups: false
+
 # A /24 for the hosts. Empty: a free subnet of 10.64.0.0/10, derived from the checkout's path.
 lab_subnet: ""
 

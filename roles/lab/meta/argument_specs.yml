@@ -30,6 +30,10 @@ argument_specs:
         description: Whether the inventory makes all hosts HTTP routers.
         type: bool
         default: false
+      lab_backups:
+        description: Whether site.yml turns backups on, as it does elsewhere. Their passwords go into lab_directory.
+        type: bool
+        default: false
       lab_subnet:
         description: A /24 for the hosts. Empty means one derived from the checkout's path.
         type: str

@@ -28,6 +28,7 @@ swarm_cluster_node_availability: ""
 swarm_cluster_settings: {}
 swarm_offsite: {}
 swarm_default_backups: {}
+swarm_cluster_password_folder: "~"
 swarm_image_checks: {}
 swarm_cluster_address_pools: []
 swarm_cluster_subnet_size: 24

@@ -200,11 +200,17 @@ swarm_variables:
     default: {}
   swarm_default_backups:
     description: >-
-      A nightly backup of each volume without backup labels, as parameters of M(swarm.cluster.swarm_default_backups).
-      Keep C(password) in a vault. C({state: absent}) turns the backups off, and empty leaves them as they are.
+      A nightly backup of each volume without backup labels, and state backups, as parameters of
+      M(swarm.cluster.swarm_default_backups). Empty turns both on in a new cluster, and leaves any other as it is.
+      C({state: absent}) declines them, or turns those of the volumes off. C(password) and C(state_password) are
+      generated if you omit them; keep your own in a vault.
     type: dict
-    allowed_keys: [keep, password, state, timezone]
+    allowed_keys: [keep, password, state, state_password, timezone]
     default: {}
+  swarm_cluster_password_folder:
+    description: Folder on the controller in which the generated passwords of the backups are saved.
+    type: str
+    default: "~"
   swarm_image_checks:
     description: >-
       C({enabled: true}) or C({enabled: false}) turns the daily check for newer images on or off. Empty leaves it as it is.

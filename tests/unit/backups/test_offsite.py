@@ -131,7 +131,7 @@ async def test_after_a_restore_of_an_older_backup_every_plan_takes_that_one(copi
         ({"Repository": f"sftp://user:{SECRET_KEY}@127.0.0.1/path"}, "passwords"),
         ({"Keys": SECRET_KEY}, r"keys file .*NAME=VALUE"),
         ({"Keys": KEYS + "#" * 70_000}, "at most"),
-        ({"Password": ""}, r"state backups.* off.* password"),
+        ({"Password": ""}, r"needs a password for the state backups"),
         ({"Password": "short"}, r"password .* 8 bytes"),
     ],
 )

@@ -36,7 +36,8 @@ def test_the_error_names_its_cause(tmp_path, monkeypatch, step, message):
 
 def test_a_new_password_is_private_and_never_overwritten(tmp_path):
     path = tmp_path / "password"
-    password_files.write_password(path, password_files.make_password())
+    password_files.write_password(path, "first")
     with pytest.raises(ClientError, match="File exists"):
-        password_files.write_password(path, password_files.make_password())
-    assert len(path.read_text().strip()) == 64 and path.stat().st_mode & 0o777 == 0o600
+        password_files.write_password(path, "second")
+    assert path.read_text() == "first\n" and list(tmp_path.iterdir()) == [path]
+    assert path.stat().st_mode & 0o777 == 0o600

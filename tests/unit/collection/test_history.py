@@ -79,6 +79,7 @@ def shop(upgraded, tmp_path, monkeypatch, capsys):
     (tmp_path / "shop").mkdir()
     monkeypatch.chdir(tmp_path / "shop")
     monkeypatch.setenv("DOCKER_CONFIG", str(tmp_path))
+    monkeypatch.setenv("HOME", str(tmp_path))
     monkeypatch.setattr(Readiness, "compute_status", lambda *_: Status(READY, ""))
     monkeypatch.setattr("swarm_client.deploy.phases.confirming.SETTLE_SECONDS", 0)
     monkeypatch.setattr(safety, "_state", lambda *_: (safety.CopyState.SAFE, ""))

@@ -2,7 +2,7 @@
 
 GET     DefaultBackupsReport; while they are off, it says what they would cover
 POST    DefaultBackupsRequest → DefaultBackupsReport
-DELETE  turns them off
+DELETE  turns them off, and stores that decision
 """
 
 from __future__ import annotations
@@ -13,10 +13,11 @@ from swarm_agent.model.base import Object, always
 from swarm_agent.model.objects import Stored
 
 KEEP_DEFAULT, ZONE_DEFAULT = "daily=7,weekly=4", "UTC"
+GENERATED_STATE_SECRET = "swarm-generated-state-password"  # see api/state_password.py
 
 
 class DefaultBackups(Stored, frozen=True):
-    """It stays when the backups are turned off, because their password does not change."""
+    """The owner's decision. It stays when the backups are turned off, because their password does not change."""
 
     KIND: ClassVar[str] = "default backups"
     ID: ClassVar[str] = "default"
@@ -34,6 +35,9 @@ class DefaultBackupsRequest(Object, frozen=True):
     keep: str = ""
     zone: str = ""
     dry_run: bool = False
+    first_zone: str = ""  # the client's; a new cluster takes it if it knows the name, and `zone` is empty
+    state_password: str = ""  # turns state backups on
+    state_password_is_generated: bool = False
 
     def __repr__(self) -> str:
         return "DefaultBackupsRequest(…)"
@@ -56,3 +60,6 @@ class DefaultBackupsReport(Object, frozen=True):
     zone: str = always(str)
     volumes: list[DefaultVolume] = always(list)
     changed: bool = always(bool)  # by this request
+    is_undecided: bool = False  # nobody has turned them on or off
+    is_new_cluster: bool = False  # it is undecided, and gets backups unless the user declines
+    lacks_state_backups: bool = always(bool)  # 0.10 omits it

@@ -56,7 +56,6 @@ plugin_routing:
     swarm_config: {action_plugin: swarm.cluster.translated}
     swarm_config_info: {action_plugin: swarm.cluster.checked}
     swarm_context: {action_plugin: swarm.cluster.checked}
-    swarm_default_backups: {action_plugin: swarm.cluster.checked}
     swarm_disk: {action_plugin: swarm.cluster.checked}
     swarm_disk_info: {action_plugin: swarm.cluster.checked}
     swarm_duty_info: {action_plugin: swarm.cluster.checked}

@@ -41,7 +41,9 @@ options:
   password:
     description:
       - The password of the state backups. If they are off, it is required, and turns them on.
-      - If state backups are on, the module fails unless this is their password.
+      - It is also required for the first off-site copy of a cluster whose state backups have a generated password. Give
+        that password, or another one, which replaces it.
+      - Otherwise the module fails unless this is the password that the state backups have.
     type: str
   resume:
     description:

@@ -283,6 +283,9 @@ class DefaultBackupsReport(TypedDict, total=False):
     Zone: str
     Volumes: list[DefaultVolume]
     Changed: bool
+    IsUndecided: bool
+    IsNewCluster: bool
+    LacksStateBackups: bool
 
 
 class DefaultBackupsRequest(TypedDict, total=False):
@@ -290,6 +293,9 @@ class DefaultBackupsRequest(TypedDict, total=False):
     Keep: str
     Zone: str
     DryRun: bool
+    FirstZone: str
+    StatePassword: str
+    StatePasswordIsGenerated: bool
 
 
 class DefaultVolume(TypedDict, total=False):

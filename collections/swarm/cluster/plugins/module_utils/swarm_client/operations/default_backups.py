@@ -3,9 +3,13 @@
 from __future__ import annotations
 
 from collections import defaultdict
+from collections.abc import Mapping
 
 from ..api.client import Client
+from ..api.errors import ClientError
 from ..api.schema import DefaultBackupsReport, DefaultBackupsRequest
+from ..resources.saved_passwords import STATE, VOLUMES
+from ..rules.remedies import Action
 from ..rules.words import format_count, format_size
 from . import usage
 
@@ -17,12 +21,44 @@ def read_status(client: Client) -> DefaultBackupsReport:
     return report
 
 
-def turn_on(client: Client, password: str, keep: str, zone: str, *, dry_run: bool = False) -> DefaultBackupsReport:
-    """An empty value stays as it is."""
-    report: DefaultBackupsReport = client.post(
-        PATH, DefaultBackupsRequest(Password=password, Keep=keep, Zone=zone, DryRun=dry_run)
+def list_lacking(report: DefaultBackupsReport) -> list[str]:
+    """Return the kinds of passwords that the cluster needs, to back up its volumes and its state."""
+    return [*([] if report["PasswordSecret"] else [VOLUMES]), *([STATE] if report.get("LacksStateBackups") else [])]
+
+
+def turn_on(
+    client: Client,
+    password: str,
+    keep: str,
+    zone: str,
+    *,
+    state_password: str = "",
+    generated: Mapping[str, str] | None = None,
+    first_zone: str = "",
+    dry_run: bool = False,
+) -> DefaultBackupsReport:
+    """An empty value stays as it is. `generated` has the passwords that the user did not choose, by their kind.
+
+    `first_zone` is the default of `zone` in a new cluster."""
+    generated = generated or {}
+    request = DefaultBackupsRequest(
+        Password=password or generated.get(VOLUMES, ""),
+        Keep=keep,
+        Zone=zone,
+        FirstZone=first_zone,
+        StatePassword=state_password or generated.get(STATE, ""),
+        StatePasswordIsGenerated=not state_password,
+        DryRun=dry_run,
     )
+    report: DefaultBackupsReport = client.post(PATH, request)
+    if state_password and not dry_run and report.get("LacksStateBackups", True):
+        raise ClientError("the managers are too old to take the state's password", remedy=f"run {Action.UPGRADE()}")
     return report
+
+
+def is_turned_off(report: DefaultBackupsReport) -> bool:
+    """Return whether the cluster has stored the decision against default backups."""
+    return not report["IsOn"] and not report.get("IsUndecided")
 
 
 def turn_off(client: Client) -> None:

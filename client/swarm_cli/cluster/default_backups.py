@@ -102,7 +102,7 @@ def on(
         return
     ask_on_terminal(f"Make these backups each night, and keep {plan['Keep']}?", yes)
     for kind in missing:
-        write_password(files[kind], passwords[kind])
+        write_password(files[kind], passwords[kind], "--state-password-file" if kind == STATE else "--password-file")
         console.print(f"A new password is in {files[kind]}.")
     after = turn_on()
     console.print("Default backups are on, also for later volumes. `swarm volume backup VOLUME` makes one at once.")

@@ -41,7 +41,7 @@ def is_missing(path: Path) -> bool:
     return str(path) != "-" and not path.exists()
 
 
-def write_password(path: Path, password: str) -> None:
+def write_password(path: Path, password: str, option: str = "--password-file") -> None:
     """It is on the disk before the cluster uses it, and it never reaches a terminal or a log."""
-    with convert_error(OSError, f"cannot write {path}", remedy="name another file with --password-file"):
+    with convert_error(OSError, f"cannot write {path}", remedy=f"name another file with {option}"):
         saved_passwords.write_password(path, password)

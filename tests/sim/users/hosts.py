@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from swarm_agent.model import times
 from swarm_agent.model.backup.backup_messages import BackupOrders, BackupReport, JobProgress, PartResult
-from swarm_agent.model.backup.backups import JobAction, Snapshot
+from swarm_agent.model.backup.backups import STATE, JobAction, Snapshot
 from swarm_agent.model.image.image_copies import ImageOrders
 from swarm_agent.model.objects import ContainerStatus, TaskStatus
 from swarm_agent.model.routing.answer_checks import AnswerCheckOrders
@@ -127,7 +127,7 @@ class Host(volume_host.Host):
                 )  # fmt: skip
                 listed.insert(0, snapshot)
                 versions = self._programs.schemas[STACK], self._programs.formats[STACK]
-                world.saved[snapshot.id] = self.disk.data[part.name], *versions
+                world.saved[snapshot.id] = None if part.name == STATE else (self.disk.data[part.name], *versions)
             elif job.snapshot is not None:
                 world.saved[job.id] = world.saved[job.snapshot.id]
             keeper = max(world.others(self), key=lambda host: host.powered).node_id

@@ -111,6 +111,7 @@ class Terminal:
         self._cluster, self._has_key = cluster, cluster.project.key
         self.results: list[Result] = []
         patch.chdir(folder)
+        (folder / "home").mkdir(exist_ok=True)
         for name in ("HOME", "DOCKER_CONFIG", "XDG_CONFIG_HOME"):
             patch.setenv(name, str(folder / "home"))
         for name in ("SITE", "BANNER"):

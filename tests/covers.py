@@ -78,7 +78,7 @@ ROWS = (
         "updates",
     ),
     ("*default_backups.py A/*/default_plans.py S/cluster/password_files.py roles/cluster/tasks/upkeep.yml", "updates"),
-    ("*default_backups.py *saved_passwords.py *local_zone.py A/api/state_password.py", "start"),
+    ("*default_backups.py *saved_passwords.py *local_zone.py A/api/state_password.py", "lost_cluster"),
     ("*/way_back.py L/*/conversions.py L/*/downgrades.py L/rules/restart_labels.py", "old_versions"),
     ("L/deploy/image/shared_tags.py", "updates"),
     ("L/deploy/image/updates.py L/operations/returning_data.py S/project/roll* S/cluster/image.py", "updates"),

@@ -25,12 +25,12 @@ def test_a_cluster_is_created_once_and_later_runs_change_nothing(lab: Lab) -> No
     told = play("site.yml", "-e", pinned, "--check", "--diff")
     assert told.changed["host1"] > 0 and "Swarm: inactive" in lab.host("host1").docker("info").out
     done = play("site.yml", "-e", pinned)
-    assert done.changed == {host.name: 1 for host in lab}, done.stdout
+    assert done.changed == {host.name: 1 for host in lab} | {"host1": 2}, done.stdout  # it also declines backups
     assert re.search(r"host1\s+10\.\S+\s+leader\s+ready\s+active", done.stdout), done.stdout
     again = play("site.yml", "-e", pinned, "--diff")
     assert set(again.changed.values()) == {0}, again.stdout
     assert set(play("site.yml", "-e", pinned, "--check", "--diff").changed.values()) == {0}
-    assert 0 < again.tasks <= 12, again.stdout
+    assert 0 < again.tasks <= 13, again.stdout
 
 
 def test_the_agent_runs_in_a_sandbox(lab: Lab) -> None:

@@ -23,7 +23,7 @@ from .compose_advice import ADVICE
 from .groups import GROUPS, overview
 from .output import Output
 from .session import Session
-from .verbs import USAGE_ERROR, Parser
+from .verbs import USAGE_ERROR, Parser, find_commands
 
 FAILED = 1
 DESCRIPTION = "Works with a cluster from your own machine. `swarm COMMAND --help` explains a command."
@@ -53,6 +53,8 @@ def parser(verb: str = "") -> argparse.ArgumentParser:
         add_shared(one, PROJECT)
     for name in other_modules:
         importlib.import_module(f"swarm_cli.{name}").add_commands(commands)
+    if group := commands.choices.get("backup"):
+        importlib.import_module("swarm_cli.project.backups").add_commands(find_commands(group))
     for one in (top, *below(top)):
         add_shared(one, CLUSTER)
         refuse_empty_targets(one)

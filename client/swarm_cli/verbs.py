@@ -61,9 +61,15 @@ def add_json(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--json", dest="as_json", action="store_true", help="print JSON")
 
 
+def find_commands(parser: argparse.ArgumentParser) -> Commands | None:
+    """Return what holds the verbs of a group; None for a verb without further ones."""
+    return next((it for it in parser._actions if isinstance(it, argparse._SubParsersAction)), None)
+
+
 def verbs_of(parser: argparse.ArgumentParser) -> dict[str, argparse.ArgumentParser]:
     """The parsers directly below this one, by their names."""
-    return next((it.choices for it in parser._actions if isinstance(it, argparse._SubParsersAction)), {})
+    commands = find_commands(parser)
+    return commands.choices if commands is not None else {}
 
 
 def below(parser: argparse.ArgumentParser) -> Iterator[argparse.ArgumentParser]:

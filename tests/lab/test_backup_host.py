@@ -11,7 +11,7 @@ import subprocess
 import pytest
 from msgspec.structs import replace
 
-from swarm_agent.backups import dump, job, pause, room
+from swarm_agent.backups import backup_run, dump, job_parts, pause, room
 from swarm_agent.backups.host import HostBackups
 from swarm_agent.model.backup.backup_messages import Access, BackupOrders, JobOrder, Part
 from swarm_agent.model.backup.backups import BackupPlan, Job, JobAction
@@ -158,9 +158,9 @@ async def test_the_command_of_a_dead_agent_is_ended(host, own):
 
 
 async def test_hung_commands_do_not_hold_up_other_backups(host, own, monkeypatch):
-    monkeypatch.setattr(job, "COMMAND_TURN", 0.1)
+    monkeypatch.setattr(backup_run, "COMMAND_TURN", 0.1)
     container = host.container(own)
-    for number in range(job.BACKUPS_AT_ONCE):
+    for number in range(job_parts.BACKUPS_AT_ONCE):
         host.begin(own, f"hung{number}", command="sleep 777", container_id=container)
         await soon(lambda: host.progress[f"hung{number}"].step == "running the backup command")  # noqa: B023
     host.begin(own, "good", command="cat /data/file", container_id=container)

@@ -181,7 +181,7 @@ def test_two_deployments_at_once_run_one_after_the_other(manager, project):
             told = second.stdout.readline()
             manager.docker("exec twice_web.1 touch /ok")
             outputs = first.stdout.read(), second.stdout.read()
-    assert f"(process {first.pid}) has been deploying twice" in told
+    assert told.startswith("Waiting: root@") and "has been deploying twice" in told
     assert (first.returncode, second.returncode) == (0, 0), outputs
     assert twice.inside("web", "echo $V") == ["2"] and manager.docker("config ls -q").out == ""
 

@@ -89,7 +89,9 @@ RULES: dict[Place, dict[str, AccessRule]] = {
         backups.PASSWORD: reference(_secret),
         backups.KEYS: reference(_secret),
         backups.KEEP: privilege(references.retention),
-        **_free(backups.PREFIX, "default schedule command volumes max_pause before"),  # the commands run in the task
+        **_free(
+            backups.PREFIX, "default schedule command volumes paths max_pause before"
+        ),  # the commands run in the task
         **_free(backups.PREFIX, "verify verify_command verify_within verify_start"),
         "swarm.volumes": reference(borrowing.check_management),
         **_free("swarm.volumes.", "scratch replicated data content merged send beside"),

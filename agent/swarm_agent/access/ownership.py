@@ -51,7 +51,8 @@ def _of_kept_service(reader: Reader, kept: KeptService) -> str:
 
 
 def _of_its_volume(reader: Reader, state: BackupState | ProofState) -> str:
-    return stack_of(reader, reader.get(Volume, state.id))
+    backups = state if isinstance(state, BackupState) else reader.get(BackupState, state.id)
+    return backups.folder.stack if backups and backups.folder else stack_of(reader, reader.get(Volume, state.id))
 
 
 OF_STACKS: dict[Kind, Callable[[Reader, Any], str]] = {

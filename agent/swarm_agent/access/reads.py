@@ -9,7 +9,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from swarm_agent.images.references import image_reference
-from swarm_agent.model.backup.backups import BackupState
+from swarm_agent.model.backup.backups import BackupState, JointPause
 from swarm_agent.model.backup.default_backups import DefaultBackups
 from swarm_agent.model.backup.offsite import Offsite
 from swarm_agent.model.backup.proofs import ProofState
@@ -225,6 +225,7 @@ SHOWN: dict[Kind, Callable[[Scope, Any], Any]] = {
     Certificate: _certificate,
     Issuers: lambda _, issuers: _only(issuers, "ca_cert"),
     RouterState: _router,
+    JointPause: _hidden,
     Offsite: _hidden,
     DefaultBackups: _whole,  # it names the secret, which is no stack's
     TagChecks: _hidden,

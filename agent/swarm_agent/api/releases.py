@@ -44,7 +44,7 @@ async def submit(context: Context) -> Response:
     if key is not None:
         require_stack(key, request.stack)
         for step in request.steps:
-            if step.action is StepAction.RESTORE:
+            if step.action in (StepAction.DOWNLOAD, StepAction.RESTORE):
                 raise administrators_only(key, "restoring a volume")
             if step.action is StepAction.ADOPT:
                 require_volume(key, store.view(), step.name)

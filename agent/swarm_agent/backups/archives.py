@@ -125,7 +125,8 @@ async def pack(
     is_live = any(writer.running for writer in writers.values())
     async with volumes.scratch() as folder:
         if is_live:
-            await copies.make(volumes.engine, {name: (source, folder / "data")}, folder, max_pause, lambda _step: None)
+            with contextlib.closing(copies.FolderCopy(source, folder / "data", [name])) as copy:
+                await copies.Capture(volumes.engine, [copy], folder, max_pause).run()
             await volumes.data_of(volume_id, generation)
         # The end is held back, so that a reader of a failed export finds the archive cut off.
         yield (held := b"")

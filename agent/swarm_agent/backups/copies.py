@@ -2,17 +2,24 @@
 
 A container may restart at any time, and one that is starting must not pause (pause.py). A copy that meets one is
 deleted and begins again when the container is healthy. So it holds neither disk space nor its turn while it waits.
+
+In a backup on several hosts, each host keeps its containers paused until all hosts have paused theirs.
 """
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
-from collections.abc import Callable, Mapping
-from functools import partial
+import time
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from dataclasses import dataclass, field
 from pathlib import Path
 
 from swarm_agent.model import times
+from swarm_agent.model.backup.backup_api import INTERRUPTED
+from swarm_agent.model.backup.backups import Gate
 from swarm_agent.model.volume.volume_api import duration_text
+from swarm_agent.system.background import await_all
 from swarm_agent.system.engine import EngineHttp
 from swarm_agent.volumes import programs, rsync
 from swarm_agent.volumes.errors import VolumeError
@@ -21,72 +28,132 @@ from swarm_agent.volumes.rounds import Rounds
 
 from . import pause, room
 from .errors import BackupError, Disturbed
+from .meeting import Alone, Meeting
 
 ATTEMPTS = 3
-
-Turn = Callable[[], contextlib.AbstractAsyncContextManager[object]]
-"""Each attempt runs inside it."""
-
-
-async def make(
-    engine: EngineHttp,
-    volumes: Mapping[str, tuple[Path, Path]],
-    folder: Path,
-    max_pause: float,
-    step: Callable[[str], None],
-    turn: Turn = contextlib.nullcontext,
-    on_wait: Callable[[], None] = lambda: None,
-) -> str:
-    """Copy each volume from the first path to the second. Returns the instant that all copies show."""
-
-    def waiting(container: str) -> None:
-        on_wait()
-        step(f"waiting for container {container} to become healthy")
-
-    async def attempt() -> str:
-        await pause.until_started(engine, volumes.keys(), waiting)
-        async with turn():
-            return await _copy(engine, volumes, folder, max_pause, step)
-
-    for _ in range(ATTEMPTS - 1):
-        with contextlib.suppress(Disturbed):
-            return await attempt()
-        for _source, copy in volumes.values():
-            await programs.delete(copy)
-    return await attempt()
+PATIENCE = 5.0  # seconds for which a host keeps its containers paused for the sake of the other hosts
+FRESH = 1.0  # seconds that a host may wait for the others without copying again
 
 
-async def _copy(
-    engine: EngineHttp,
-    volumes: Mapping[str, tuple[Path, Path]],
-    folder: Path,
-    max_pause: float,
-    step: Callable[[str], None],
-) -> str:
-    room.require(folder, sum([(await programs.measure(source)).size for source, _ in volumes.values()]))
-    step("copying while the containers run")
-    with contextlib.ExitStack() as stack:
-        mirrors = [
-            (stack.enter_context(contextlib.closing(Rounds(source))), partial(_mirror, source, copy))
-            for source, copy in volumes.values()
-        ]
-        try:
-            async with room.guarded(folder):
-                for rounds, carry in mirrors:
-                    await rounds.approach(carry, is_empty=True)
-                expected = sum(rounds.expected for rounds, _ in mirrors)
-                step(f"copying the rest while the containers pause, for {duration_text(expected)}")
-                async with pause.paused(engine, volumes.keys(), folder, max_pause):
-                    instant = times.now()
-                    for rounds, carry in mirrors:
-                        await rounds.finish(carry)
-        except VolumeError as error:
-            raise BackupError(f"cannot copy the volume: {error}") from None
-    return instant
+class FolderCopy:
+    """A folder's copy, which follows its source as long as it is open. `users`: see `pause.writers_of`."""
+
+    def __init__(self, source: Path, target: Path, users: Sequence[str]) -> None:
+        self.source, self.target, self.users = source, target, users
+        self.rounds, self._is_begun = Rounds(source), False
+
+    def close(self) -> None:
+        self.rounds.close()
+
+    async def discard(self) -> None:
+        self.close()
+        self._is_begun = False
+        await programs.delete(self.target)
+
+    async def measure_lack(self) -> int:
+        """Return the bytes that the copy needs for sure. An existing one grows under `room.guarded`."""
+        return 0 if self._is_begun else (await programs.measure(self.source)).size
+
+    async def approach(self) -> None:
+        if self._is_begun:
+            await self.rounds.catch_up(self._carry)
+        else:
+            await self.rounds.approach(self._carry, is_empty=True)
+            self._is_begun = True
+
+    async def finish(self) -> None:
+        await self.rounds.finish(self._carry)
+
+    async def _carry(self, run: rsync.Run) -> Outcome:
+        if run.unlink:
+            await rsync.unlink_shared(self.target)
+        arguments = [programs.require("rsync"), *run.arguments, f"{self.source}/", str(self.target)]
+        return await programs.run("setpriv", "--pdeathsig", "TERM", *arguments, stdin=run.stdin)
 
 
-async def _mirror(source: Path, copy: Path, run: rsync.Run) -> Outcome:
-    if run.unlink:
-        await rsync.unlink_shared(copy)
-    arguments = [programs.require("rsync"), *run.arguments, f"{source}/", str(copy)]
-    return await programs.run("setpriv", "--pdeathsig", "TERM", *arguments, stdin=run.stdin)
+@dataclass(frozen=True)
+class Capture:
+    """Brings some copies to one instant. `folder` is on their disk. The methods raise BackupError and OSError.
+
+    The first copy of each attempt runs inside `turn`. `on_wait` comes before each wait for a container or a host."""
+
+    engine: EngineHttp
+    copies: Sequence[FolderCopy]
+    folder: Path
+    max_pause: float
+    step: Callable[[str], None] = lambda _text: None
+    turn: Callable[[], contextlib.AbstractAsyncContextManager[object]] = contextlib.nullcontext
+    on_wait: Callable[[], None] = lambda: None
+    make_room: Callable[[int], Awaitable[None]] = lambda _size: asyncio.sleep(0)
+    meeting: Meeting = field(default_factory=Alone)
+
+    @property
+    def _users(self) -> list[str]:
+        return [user for copy in self.copies for user in copy.users]
+
+    async def run(self) -> str:
+        """Return the instant that all copies show."""
+        for attempts_left in reversed(range(ATTEMPTS)):
+            try:
+                if instant := await self._attempt():
+                    return instant
+            except Disturbed:
+                if not attempts_left:
+                    raise
+                self.meeting.begin_attempt()  # no other host must wait for the deletion
+                await await_all(copy.discard() for copy in self.copies)
+        raise BackupError(f"{INTERRUPTED}: the hosts have not paused their containers together in {ATTEMPTS} tries")
+
+    async def approach(self) -> None:
+        """Copy while the containers run."""
+        lack = sum(await await_all(copy.measure_lack() for copy in self.copies))
+        await self.make_room(lack)
+        room.require(self.folder, lack)
+        self.step("copying while the containers run")
+        with _explaining():
+            async with room.guarded(self.folder):
+                await await_all(copy.approach() for copy in self.copies)
+
+    async def _attempt(self) -> str:
+        """Return the instant; "" if the hosts have missed each other."""
+        meeting = self.meeting
+        meeting.begin_attempt()
+        await pause.until_started(self.engine, self._users, self._note_starting)
+        async with self.turn():
+            await self.approach()
+        copied_at = time.monotonic()
+        if not isinstance(meeting, Alone):  # they may wait for the turn of a job that waits for this one
+            self.on_wait()
+            self.step("waiting for the other hosts")
+        if not await meeting.meet(Gate.COPIED):
+            return ""
+        if time.monotonic() - copied_at > FRESH:
+            await self.approach()
+        expected = max((copy.rounds.expected for copy in self.copies), default=0)
+        self.step(f"copying the rest while the containers pause, for {duration_text(expected)}")
+        if not await meeting.meet(Gate.CAUGHT_UP) or not (instant := await self._finish()):
+            return ""
+        return (meeting.instant or instant) if await meeting.meet(Gate.CAPTURED) else ""
+
+    async def _finish(self) -> str:
+        with _explaining():
+            async with room.guarded(self.folder), pause.paused(self.engine, self._users, self.folder, self.max_pause):
+                instant, deadline = times.now(), asyncio.get_running_loop().time() + PATIENCE
+                self.meeting.arrive(Gate.PAUSED)
+                await await_all(copy.finish() for copy in self.copies)
+                with contextlib.suppress(TimeoutError):
+                    async with asyncio.timeout_at(deadline):
+                        return instant if await self.meeting.wait(Gate.PAUSED) else ""
+        return ""
+
+    def _note_starting(self, container: str) -> None:
+        self.on_wait()
+        self.step(f"waiting for container {container} to become healthy")
+
+
+@contextlib.contextmanager
+def _explaining() -> Iterator[None]:
+    try:
+        yield
+    except VolumeError as error:
+        raise BackupError(f"cannot copy the volume: {error}") from None

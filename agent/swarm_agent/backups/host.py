@@ -7,6 +7,9 @@ import contextlib
 import logging
 from collections.abc import Callable, Iterator
 from pathlib import Path
+from typing import Any
+
+from msgspec.structs import replace
 
 from swarm_agent.model.backup.backup_messages import BackupOrders, BackupReport, JobOrder, JobProgress, PartResult
 from swarm_agent.model.backup.backups import STATE, JobAction
@@ -16,16 +19,20 @@ from swarm_agent.system.background import end, is_set_within
 from swarm_agent.system.engine import EngineHttp
 from swarm_agent.volumes import programs
 
-from . import dump, pause
+from . import dump, host_folders, pause
 from .errors import BackupError
 from .host_repositories import HostRepositories
-from .job import JobRun, SaveState, Shared, Volumes
+from .job import JobRun
+from .job_parts import SaveState, Shared, Volumes
+from .meeting import Alone, Meeting
 from .restic_memory import WAITING, ResticPriority, set_priority
+from .working_copies import WorkingCopies
 
 log = logging.getLogger(__name__)
 
 RETRY = 5.0  # seconds until the folders are looked at again after an error
 LOOK_EVERY = 60.0  # seconds within which the leader hears of a repository that somebody has deleted
+ROOM_EVERY = 2.0  # seconds within which working copies give way on a disk that fills
 MAX_DEATHS = 3  # of the agent during one job, which may be their cause
 
 
@@ -42,16 +49,22 @@ class HostBackups:
         save_state: SaveState,
     ) -> None:
         self.repositories = HostRepositories(volumes.root, certificate, port, self._tell)
-        self._shared = Shared(engine, volumes, self.repositories, save_state)
+        self._shared = Shared(engine, volumes, self.repositories, save_state, WorkingCopies(volumes.root))
         self._publish = publish
         self._orders: dict[str, JobOrder] = {}
         self._runs: dict[str, asyncio.Task[None]] = {}  # ended ones stay, so that they do not run again
         self._progress: dict[str, JobProgress] = {}
+        self._meetings: dict[str, Meeting] = {}
+        self._installing: set[str] = set()  # the jobs whose run puts a restored folder in place
+        self._volume_ids: list[str] = []
         self._wake = asyncio.Event()
         self._loop: asyncio.Task[None] | None = None
 
     def order(self, message: BackupOrders) -> None:
         self._orders = {order.id: order for order in message.orders}
+        self._volume_ids = message.volume_ids
+        for id_, meeting in self._meetings.items():
+            meeting.hear(self._orders[id_].joint_pause if id_ in self._orders else None)
         self.repositories.admit(message.grants)
         self._wake.set()
         if self._loop is None:
@@ -64,28 +77,38 @@ class HostBackups:
         for run in self._runs.values():
             _cancel_once(run)
         await asyncio.gather(*self._runs.values(), return_exceptions=True)
+        self._shared.working_copies.close()
 
     async def _follow_orders(self) -> None:
         while True:
             self._wake.clear()
             try:
                 await self._reconcile()
-                retry = LOOK_EVERY
+                await self._rest()
             except (ClusterError, OSError) as error:
                 log.warning("cannot clean up after backup jobs: %s", reason_of(error))
-                retry = RETRY
-            await is_set_within(self._wake, retry)
+                await is_set_within(self._wake, RETRY)
+
+    async def _rest(self) -> None:
+        copies = self._shared.working_copies
+        period = ROOM_EVERY if copies.has_idle else LOOK_EVERY
+        for _look in range(round(LOOK_EVERY / period)):
+            if await is_set_within(self._wake, period) or (copies.has_idle and not await copies.has_room(0)):
+                return
 
     async def _reconcile(self) -> None:
         for id_, run in list(self._runs.items()):
-            if run.cancelled() or (run.done() and id_ not in self._orders):
+            is_superseded = id_ in self._orders and _is_committed(self._orders[id_]) and id_ not in self._installing
+            if run.cancelled() or (run.done() and (id_ not in self._orders or is_superseded)):
                 del self._runs[id_]
+                self._installing.discard(id_)
                 self._progress.pop(id_, None)
                 self._tell()
             elif id_ not in self._orders:
                 _cancel_once(run)  # not awaited: a program on a dead mount may never end
         for order in self._orders.values():
             if order.parts and order.id not in self._runs:
+                self._installing |= {order.id} if _is_committed(order) else set()
                 self._runs[order.id] = asyncio.create_task(self._run(order), name=f"backup job {order.id}")
                 self._runs[order.id].add_done_callback(lambda _: self._wake.set())
         home = await self._home()
@@ -93,6 +116,7 @@ class HostBackups:
             if folder.name not in self._orders and folder.name not in self._runs:
                 await self._undo(folder)
                 await programs.delete(folder)
+        await self._shared.working_copies.sweep(self._volume_ids)
         await self.repositories.look()
 
     async def _undo(self, folder: Path) -> None:
@@ -104,26 +128,37 @@ class HostBackups:
         return await self._shared.volumes.root() / "backups"
 
     async def _run(self, order: JobOrder) -> None:
-        last_step = ""
+        progress, part = JobProgress(id=order.id), order.parts[0]
 
-        def step(text: str) -> None:
-            nonlocal last_step
-            last_step = text
-            self._report(JobProgress(id=order.id, step=text))
+        def note(**news: Any) -> None:
+            nonlocal progress
+            progress = replace(progress, **news)
+            self._report(progress)
 
         def tell_waiting(is_waiting: bool) -> None:
-            self._report(JobProgress(id=order.id, step=WAITING if is_waiting else last_step))
+            self._report(replace(progress, step=WAITING) if is_waiting else progress)
 
+        is_joint = part.job.action is JobAction.BACKUP and bool(part.job.partner_jobs)
+        meeting = Meeting(lambda ticket, gate: note(ticket=ticket, gate=gate)) if is_joint else Alone()
+        meeting.hear(self._orders.get(order.id, order).joint_pause)
+        self._meetings[order.id] = meeting
         set_priority(_choose_priority(order), tell_waiting)
         try:
             folder = await self._home() / order.id
             await self._undo(folder)
             with _count_start(folder):
-                results = await JobRun(self._shared, order, folder, step).run()
+                if part.job.committed and part.folder is not None:
+                    await host_folders.install(self._shared.engine, part.folder, folder, lambda text: note(step=text))
+                    results = [PartResult(volume_id=part.volume_id)]
+                else:
+                    results = await JobRun(self._shared, order, folder, lambda text: note(step=text), meeting).run()
         except Exception as error:
             if not isinstance(error, ClusterError | OSError):
                 log.exception("backup job %s failed", order.id)
-            results = [PartResult(volume_id=part.volume_id, error=reason_of(error)) for part in order.parts]
+            results = [PartResult(volume_id=it.volume_id, error=reason_of(error)) for it in order.parts]
+        finally:
+            del self._meetings[order.id]
+        results = [replace(result, is_installed=part.job.committed) for result in results]
         self._report(JobProgress(id=order.id, results=results))
 
     def _report(self, progress: JobProgress) -> None:
@@ -133,6 +168,10 @@ class HostBackups:
 
     def _tell(self) -> None:
         self._publish(BackupReport(jobs=list(self._progress.values()), repositories=self.repositories.found))
+
+
+def _is_committed(order: JobOrder) -> bool:
+    return any(part.job.committed for part in order.parts)
 
 
 def _choose_priority(order: JobOrder) -> ResticPriority:

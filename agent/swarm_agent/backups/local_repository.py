@@ -87,6 +87,16 @@ class LocalRepository:
                         found.append((status.st_mtime_ns, name, status.st_size))
         return RepositoryContent(self.identity(), {name: size for _, name, size in sorted(found)})
 
+    def digest_changes(self) -> str:
+        """Return a digest that changes whenever a file is added, written or deleted."""
+        digest = hashlib.sha256()
+        for name in sorted(self.content().files):
+            digest.update(f"{name} {(self.path / name).stat().st_ctime_ns}\n".encode())
+        return digest.hexdigest()
+
+    def list_snapshot_ids(self) -> set[str]:
+        return {path.name for path in self.path.glob("snapshots/*")}
+
     def damaged(self, names: Iterable[str]) -> list[str]:
         """Those of these files that cannot be read, or whose content does not match their name."""
         return [name for name in names if name != CONFIG and _is_damaged(self.path / name)]

@@ -150,18 +150,28 @@ async def _start_guard(engine: EngineHttp, folder: Path, seconds: float) -> asyn
 
 
 async def writers_of(engine: EngineHttp, volumes: Collection[str]) -> dict[str, _VolumeWriter]:
-    """All containers that mount one of the volumes writable, also stopped and plain ones.
+    """All containers that mount one of the volumes writable, also stopped and plain ones. A path of the host may stand
+    for a volume.
 
     Raises Disturbed for a writer that the engine has forgotten, because nothing can pause it."""
-    for volume in volumes:
+    paths = [it for it in volumes if it.startswith("/")]
+    for volume in (it for it in volumes if it not in paths):
         if forgotten := await describe_forgotten_writer(engine, volume):
             raise Disturbed(forgotten)
-    query = {"all": "1", "filters": json.dumps({"volume": list(volumes)})}
+    query = {"all": "1"} | ({} if paths else {"filters": json.dumps({"volume": list(volumes)})})
     found = {}
-    for listed in await engine.get(list[dict[str, Any]], "/containers/json", query):
-        if any(mount.get("Name") in volumes and mount["RW"] for mount in listed["Mounts"]):
+    for listed in await engine.get(list[dict[str, Any]], "/containers/json", query) if volumes else ():
+        written = [mount for mount in listed["Mounts"] if mount["RW"]]
+        if any(mount.get("Name") in volumes or _overlaps(mount, paths) for mount in written):
             with suppress_refusal(404):
                 state = (await engine.get(dict[str, Any], f"/containers/{listed['Id']}/json"))["State"]
                 starting = (state.get("Health") or {}).get("Status") == "starting"
                 found[listed["Id"]] = _VolumeWriter(state["Running"], state["Paused"], state["StartedAt"], starting)
     return found
+
+
+def _overlaps(mount: Mapping[str, Any], paths: Collection[str]) -> bool:
+    if mount.get("Type") != "bind":
+        return False
+    source = Path(mount["Source"])
+    return any(source.is_relative_to(path) or Path(path).is_relative_to(source) for path in paths)

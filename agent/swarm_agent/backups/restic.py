@@ -148,15 +148,20 @@ class Restic:
             cause = f"{NOT_DELETED} backup {min(remaining)[:8]}, so no data was pruned"
             raise self._failure("forget", 1, bytearray(cause.encode()))
 
-    async def backup(self, folder: Path, name: str, snapshot: Snapshot) -> None:
-        """Store `data` or `dump` of the folder, with the time and tags of `snapshot`. `name` is the volume's."""
+    async def backup(self, folder: Path, name: str, snapshot: Snapshot, parent: str = "") -> None:
+        """Store `data` or `dump` of the folder, with the time and tags of `snapshot`. `name` is the volume's.
+
+        `parent`: an earlier backup of this very folder. restic skips the files whose inode and ctime it has."""
         await self._unlock()
         when = f"{datetime.datetime.fromisoformat(snapshot.time):%Y-%m-%d %H:%M:%S}"
         tags = f"series={snapshot.series},generation={snapshot.generation},job={snapshot.job},size={snapshot.size}"
         tags += f",number={snapshot.number}" if snapshot.number else ""
         tags += f",cause={snapshot.cause}" if snapshot.cause else ""
+        tags += f",members={snapshot.members},deployment={snapshot.deployment}" if snapshot.members else ""
+        tags += f",before={snapshot.before}" if snapshot.before else ""
         entry = DUMP if snapshot.dump else DATA
-        options = ["--quiet", "--force", f"--host={name}", "--time", when, "--tag", f"kind={entry},{tags}"]
+        options = ["--quiet", f"--host={name}", "--time", when, "--tag", f"kind={entry},{tags}"]
+        options.append(f"--parent={parent}" if parent else "--force")
         try:
             await self._run("backup", *options, entry, cwd=folder)
         except _Incomplete:
@@ -199,6 +204,9 @@ class Restic:
 
         restic tests a lock of this host by sending SIGHUP to its pid, which may be another process by now. So it runs
         where no process exists, and only if none of those locks is in use."""
+        location = self._repository.location
+        if location.startswith("/") and not await asyncio.to_thread(_has_locks, Path(location)):
+            return  # each run of restic takes half a second for the password
         locks = (await self._run("list", "--no-lock", "--quiet", "locks", seconds=OPEN_SECONDS)).decode().split()
         for lock in locks:
             with contextlib.suppress(BackupError, ValueError):  # it has gone meanwhile, or is damaged
@@ -303,6 +311,10 @@ def _drop_lone_keys(folder: Path) -> None:
             key.unlink()
 
 
+def _has_locks(folder: Path) -> bool:
+    return any(folder.glob("locks/*"))
+
+
 def _is_held_here(lock: Mapping[str, Any]) -> bool:
     """Whether the lock belongs to a restic that runs on this host, as when an administrator checks the repository."""
     if lock.get("hostname") != socket.gethostname() or time.time_ns() - parse_rfc3339(lock["time"]) > STALE_AFTER:
@@ -355,6 +367,9 @@ def _snapshot(listed: Mapping[str, Any]) -> Snapshot | None:
             job=tags["job"],
             number=int(tags.get("number", 0)),
             cause=next((cause for cause in BackupCause if cause == tags.get("cause")), BackupCause.UNKNOWN),
+            members=tags.get("members", ""),
+            deployment=int(tags.get("deployment", 0)),
+            before=int(tags.get("before", 0)),
         )
     except (KeyError, ValueError):
         return None

@@ -7,7 +7,8 @@ A backup stays if any of these keeps it, so one more reason never costs a backup
 
 - the rules, applied to the scheduled backups alone, so that no other backup displaces one;
 - the rules, applied to scheduled and manual backups together, because a user's own cron job makes manual ones;
-- the grace period of recent manual and automatic backups.
+- the grace period of recent manual and automatic backups;
+- the rules, applied to the backups of the whole project alone, so that all its volumes keep the same ones.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ import datetime
 from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from swarm_agent.model.backup.backup_messages import Part
-from swarm_agent.model.backup.backups import STATE, BackupCause, Snapshot, newest_first
+from swarm_agent.model.backup.backups import MAX_LISTED, STATE, BackupCause, Snapshot, newest_first
 from swarm_agent.model.times import seconds_between
 from swarm_client.rules.keep_rules import GRACE_DAYS, MAX_AUTOMATIC, MAX_MANUAL
 
@@ -50,6 +51,8 @@ def _find_kept_jobs(part: Part, backups: Sequence[Snapshot]) -> set[str]:
     if not part.plan.keep and part.name != STATE:  # its keys may not delete; the state has too many automatic backups
         return {it.job for it in backups}
     has_schedule, has_grace = bool(part.plan.schedule), not part.job.expire_now
+    if has_schedule and part.job.before and len(backups) < MAX_LISTED // 2:  # a release waits for this job
+        return {it.job for it in backups}
     old = expired(backups, part.plan.keep, part.spared, has_schedule=has_schedule, has_grace=has_grace)
     if has_schedule and has_grace and part.job.cause in _UNSCHEDULED:  # the others wait for the next scheduled backup
         old = [it for it in old if it.cause in _UNSCHEDULED]
@@ -78,6 +81,9 @@ def expired(
     kept = {backups[0]}
     kept.update(_apply_rules(select(BackupCause.SCHEDULED), keep))
     kept.update(_apply_rules(select(BackupCause.SCHEDULED, BackupCause.MANUAL), keep))
+    of_project = [it for it in backups if it.members]
+    kept.update(_apply_rules(of_project, keep))
+    kept.update(_apply_rules([it for it in of_project if it.cause is not BackupCause.MANUAL], keep))
     if has_grace:
         manual = _select_recent(select(BackupCause.MANUAL), backups[0].time)
         first_of_day = {_period(it, "daily"): it for it in manual}

@@ -205,7 +205,8 @@ async def _volumes(view: Reader, place: str, keys: bytes) -> list[SavedVolume]:
 
 
 def _add_set(view: Reader, saved: SavedVolume, backups: dict[str, list[Snapshot]]) -> SavedVolume:
-    choice = sets.choose_backup(view, records.find_volume(view, saved.name), lambda state, _: backups.get(state.id, []))
+    volume = records.find_volume(view, saved.name)
+    choice = sets.choose_after_total_loss(view, volume, lambda state, _: backups.get(state.id, []))
     return replace(saved, in_set=choice.snapshot if choice.note else None, mix=choice.mix, note=choice.note)
 
 

@@ -13,7 +13,6 @@ import msgspec
 from msgspec.structs import replace
 
 from swarm_agent.access import previews
-from swarm_agent.model.backup.backups import BackupState, JobAction
 from swarm_agent.model.base import encode
 from swarm_agent.model.errors import BadRequest, Conflict, NotFound
 from swarm_agent.model.ids import new_id
@@ -47,6 +46,7 @@ from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
 from swarm_client.resources.history import is_whole
 from swarm_client.resources.origins import parse_entry
+from swarm_client.rules.departures import list_departures
 from swarm_client.rules.partial_commits import ONLY
 from swarm_client.rules.words import to_one_line
 
@@ -133,7 +133,8 @@ def begin(tx: Tx, request: Beginning, rng: random.Random, *, tidies_others: bool
     earlier = of_stack(tx, request.stack)
     for one in (it for it in earlier if it.result is DeploymentResult.RUNNING):
         _drop_contents(tx, replace(one, result=DeploymentResult.INTERRUPTED, site=None))
-    for one in (it for it in earlier[: 1 - LISTED] if not it.kept):
+    ways_back = {entry.id for entry in list_departures(earlier)}
+    for one in (it for it in earlier[: 1 - LISTED] if not it.kept and it.id not in ways_back):
         tx.delete(Deployment, one.id)
     if tidies_others:
         _forget_abandoned(tx, request.stack)
@@ -203,23 +204,14 @@ def find_running(view: Reader, id_: str) -> Deployment:
     return found
 
 
-def note_backup(tx: Tx, id_: str, request: DeploymentBackup) -> Deployment:
-    """Enter a backup that runs or has just ended. Raises NotFound, Conflict."""
-    entry, volume = find_running(tx, id_), records.find_volume(tx, request.volume)
-    state = tx.get(BackupState, volume.id) or BackupState()
-    stored = next((it for it in state.snapshots if it.job == request.job), None)
-    is_running = state.job is not None and (state.job.id, state.job.action) == (request.job, JobAction.BACKUP)
-    if stored is None and not is_running:
-        raise Conflict(f"volume {volume.name} has no backup with that job id")
-    others = [it for it in entry.backups if (it.volume, it.job) != (volume.name, request.job)]
-    if len(others) >= MOST_BACKUPS:
-        raise Conflict(
-            f"one deployment can record at most {MOST_BACKUPS} volume backups in the history; "
-            "use the label swarm.backup.before for fewer volumes"
-        )
-    before = to_one_line(request.before, _LONGEST)
-    backup = DeploymentBackup(volume=volume.name, job=request.job, before=before, snapshot=stored)
-    return tx.update(replace(entry, backups=[*others, backup]))
+def note_backups(tx: Tx, id_: str, job: str, backups: list[DeploymentBackup]) -> None:
+    """Enter the backups of a job that runs or has ended, or remove those of a failed one. Raises NotFound, Conflict."""
+    entry = find_running(tx, id_)
+    others = [it for it in entry.backups if it.job != job]
+    if len(others) + len(backups) > MOST_BACKUPS:
+        raise Conflict(f"one deployment can record at most {MOST_BACKUPS} volume backups in the history")
+    own = [replace(it, before=to_one_line(it.before, _LONGEST)) for it in backups]
+    tx.update(replace(entry, backups=[*others, *own]))
 
 
 def keep(id_: str, service: Service, tx: Tx) -> None:

@@ -19,6 +19,7 @@ from swarm_agent.store.store import Store
 from . import log_purges
 from .allocator.core import Allocator
 from .backups import orders as backup_orders
+from .backups.joint_pauses import JointPauseLoop
 from .backups.loop import BackupLoop
 from .backups.state_saver import StateSaver
 from .clock_repair import ClockRepair
@@ -115,6 +116,7 @@ class Leader:
             RouterStates(store, self.dispatcher.reports),
             ReleaseLoop(store, around, clock=clock, api_socket=api_socket),
             BackupLoop(store, self.dispatcher.reports, clock=clock, rng=rng),
+            JointPauseLoop(store, self.dispatcher.reports),
             StateSaver(store, clock=clock),
             ProofLoop(store, self.dispatcher.reports, clock=clock, rng=rng),
             PreviewLoop(store, rng=rng),

@@ -9,7 +9,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from .backup.backups import BackupState
+from .backup.backups import BackupState, JointPause
 from .backup.default_backups import DefaultBackups
 from .backup.offsite import Offsite
 from .backup.proofs import ProofState
@@ -132,7 +132,14 @@ KINDS: dict[Kind, Traits] = {
         indexes={"volume": lambda host: host.names},
         listed=False,
     ),
-    BackupState: Traits(indexes={"node_id": lambda state: _key(state.job.node_id if state.job else "")}, listed=False),
+    BackupState: Traits(
+        indexes={
+            "node_id": lambda state: _key(state.job.node_id if state.job else ""),
+            "folder": lambda state: (f"/{state.folder.stack}",) if state.folder else (),
+        },
+        listed=False,
+    ),
+    JointPause: Traits(listed=False),
     Offsite: Traits(listed=False),
     DefaultBackups: Traits(listed=False),
     TagChecks: Traits(listed=False),
@@ -199,6 +206,7 @@ BOUNDS: dict[Kind, str] = {
     Volume: "one for each managed volume, until a user or the end of its preview removes it",
     HostVolumes: "one for each node, cut to size (manager/volumes/reports.py)",
     BackupState: "one for each volume, with the newest backups (model/backup/backups.py)",
+    JointPause: "one for each running backup (manager/backups/joint_pauses.py)",
     Offsite: "one object",
     DefaultBackups: "one object",
     TagChecks: "one object",

@@ -14,7 +14,9 @@ from .metrics import family, gauges, labelled
 
 def families(view: Reader, now: int) -> list[str]:
     """`now`: nanoseconds since the epoch."""
-    names = {STATE: STATE} | {volume.id: volume.name for volume in view.all(Volume)}
+    names = {STATE: STATE} | {
+        volume.id: volume.name for volume in (*view.all(Volume), *cluster_state.list_folders(view))
+    }
     return [*_proofs(view, names, now), *_offsite(view, names, now)]
 
 

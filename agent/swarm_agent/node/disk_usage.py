@@ -32,6 +32,8 @@ WORK_FOLDERS = {
     "scratch": (UsageKind.VOLUMES, "imports and exports under way"),
     "backups": (UsageKind.BACKUPS, "backups and restores under way"),
     "backup-reads": (UsageKind.BACKUPS, "running reads from backups"),
+    "working-copies": (UsageKind.BACKUPS, "working copies, which give way when space is short"),
+    "replaced-folders": (UsageKind.SET_ASIDE, "replaced by restores"),
     "proofs": (UsageKind.BACKUPS, "restore tests"),
     "trash": (UsageKind.SET_ASIDE, "being deleted"),
 }

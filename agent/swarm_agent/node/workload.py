@@ -11,7 +11,7 @@ from typing import Any, NoReturn
 
 from swarm_agent.backups import sync_protocol
 from swarm_agent.backups.host import HostBackups
-from swarm_agent.backups.job import SaveState
+from swarm_agent.backups.job_parts import SaveState
 from swarm_agent.backups.scratch.host import HostProofs
 from swarm_agent.backups.scratch.reads import HostReads
 from swarm_agent.backups.scratch.starts import ProofTools

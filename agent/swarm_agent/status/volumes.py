@@ -11,6 +11,7 @@ from swarm_agent.manager.volumes.listing import listing
 from swarm_agent.manager.volumes.unmanaged import warnings_of
 from swarm_agent.model.backup.backup_api import BackupHealth
 from swarm_agent.model.backup.backups import STATE, BackupState
+from swarm_agent.model.backup.default_backups import DefaultBackups
 from swarm_agent.model.backup.offsite import Offsite, OffsiteHealth
 from swarm_agent.model.backup.proofs import ProofHealth, ProofState
 from swarm_agent.model.objects import Node, Service, Task
@@ -20,11 +21,19 @@ from swarm_agent.model.volume.volume_messages import MovePhase
 from swarm_agent.model.volume.volumes import HostVolumes, Volume, VolumeState
 from swarm_agent.store.view import Change, Reader
 
-from . import offsite, proofs, state_backups, writers
+from . import offsite, project_backups, proofs, state_backups, writers
 from .rows import GroupedRows
 from .schema import BackupRow, MoveRow, OffsiteRow, Problem, ProofRow, VolumeRow
 
-_SHARED = (Node, Volume, HostVolumes, BackupState, Offsite, ProofState)  # kinds that can change any volume
+_SHARED = (
+    Node,
+    Volume,
+    HostVolumes,
+    BackupState,
+    DefaultBackups,
+    Offsite,
+    ProofState,
+)  # kinds that can change any volume
 _STEPS: dict[str, str] = {
     MovePhase.PREPARE: "measuring the data",
     MovePhase.COPY: "copying while its tasks run",
@@ -69,12 +78,13 @@ class VolumeRows(GroupedRows[VolumeRow]):
         return [*self._problems, *self._left.values()]
 
     def _refresh_volumes(self, view: Reader, now: int) -> dict[str, VolumeRow | None]:
-        uses = cluster_state.list_coverages(view) if view.all(ProofState) else {}  # it reads all services
+        uses = cluster_state.list_coverages(view) if view.all(BackupState) else {}  # it reads all services
         volumes = [
             (it, assess_backups(view, it.id, now), schedule.health(view, it.id, now, uses)) for it in listing(view)
         ]
         self._problems = [problem for volume in volumes for problem in _problems_of(*volume)]
         self._problems += state_backups.problems(view, now) + offsite.problems(view, now)
+        self._problems += project_backups.find_problems(view, uses, now)
         self._problems += proofs.problems(STATE, STATE, schedule.health(view, STATE, now, uses))
         return self.put("all", (_row(view, *volume, now) for volume in volumes))
 

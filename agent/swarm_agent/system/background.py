@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import socket
-from collections.abc import Callable, Coroutine
+from collections.abc import Awaitable, Callable, Coroutine, Iterable
 from typing import Any, Generic, TypeVar
 
 log = logging.getLogger(__name__)
@@ -86,3 +86,15 @@ class Listeners(Generic[T]):
                 callback(value)
             except Exception:
                 log.exception("a callback for %s failed", self._about)
+
+
+async def await_all(work: Iterable[Awaitable[T]]) -> list[T]:
+    """Await all at once. Unlike `gather`, it raises only when the others have been cancelled and have ended."""
+    tasks = [asyncio.ensure_future(awaitable) for awaitable in work]
+    try:
+        return await asyncio.gather(*tasks)
+    finally:
+        for task in tasks:
+            if not task.cancelling():  # a second cancellation would interrupt its clean-up
+                task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)

@@ -37,6 +37,7 @@ SETTLED = 1.1  # seconds; more than the tick of the coarsest ctime
 MAX_ROUNDS = 5  # after the first copy
 FEW_BYTES = 4 << 20  # changes that are not worth another round
 SHRINKAGE = 0.75  # another round needs the changes to have shrunk to this share
+FEW_FILES = 1000  # that the stop may have to delete
 WALKS = 3  # the stop walks the tree for the scan, and on both sides of rsync
 
 Carry = Callable[[Run], Awaitable[Outcome]]
@@ -65,14 +66,34 @@ class Rounds:
             self._known.close()
         self._known = None
 
+    @property
+    def is_tracking(self) -> bool:
+        return self._known is not None
+
     async def approach(self, carry: Carry, *, is_empty: bool) -> None:
         """Copy while the writers run. `is_empty`: the copy is."""
         kind = await programs.run("stat", "--file-system", "--format=%T", f"{self._folder}/.")
         self._known = _scratch() if kind.output.strip() in TRACKED else None
         with contextlib.ExitStack() as files:
             changes = await self._changes(files)
-            whole = took = await self._round(carry, [rsync.TREE if is_empty else rsync.EVERYTHING], changes)
-        before = changes.size if changes else 0
+            took = await self._round(carry, [rsync.TREE if is_empty else rsync.EVERYTHING], changes)
+        await self._narrow(carry, changes.size if changes else 0, took)
+
+    async def catch_up(self, carry: Carry) -> None:
+        """Like `approach`, for the copy that an earlier one has made, even if `finish` has run since."""
+        known = _count_fingerprints(self._known)
+        with contextlib.ExitStack() as files:
+            if (changes := await self._changes(files)) is None:
+                return
+            deletions = [rsync.DELETIONS] if known - _count_fingerprints(self._known) > FEW_FILES else []
+            runs = [*deletions, *changes.runs]
+            took = await self._round(carry, runs, changes) if runs else 0.0
+        if changes.size > FEW_BYTES:
+            await self._narrow(carry, changes.size, took)
+
+    async def _narrow(self, carry: Carry, before: int, took: float) -> None:
+        """Copy the changes while they shrink. The last round has copied `before` bytes in `took` seconds."""
+        whole = took
         for number in itertools.count(1):
             with contextlib.ExitStack() as files:
                 began = time.monotonic()
@@ -121,6 +142,10 @@ class Rounds:
         log.warning("cannot track the changes in %s, so all of it is compared: %s", self._folder, outcome.errors[-200:])
         self.close()
         return None
+
+
+def _count_fingerprints(known: BinaryIO | None) -> int:
+    return os.fstat(known.fileno()).st_size // scan.LENGTH if known is not None else 0
 
 
 def _is_worth_a_round(number: int, size: int, before: int) -> bool:

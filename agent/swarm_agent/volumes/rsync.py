@@ -67,6 +67,8 @@ TREE = Run((*_REPLACING, "--delete"))
 """Mirrors the tree, but takes a file's size and time for its content."""
 EVERYTHING = Run((*TREE.options, "--checksum"), unlink=True)
 """Mirrors the tree exactly, and reads all of it on both sides."""
+DELETIONS = Run(("--delete", "--existing", "--ignore-existing"))
+"""Deletes what the source no longer has, and copies nothing."""
 
 
 def anew(names: BinaryIO) -> Run:

@@ -14,7 +14,7 @@ from swarm_cli.session import Session
 from swarm_client.compose.nodes import Findings
 from swarm_client.deploy import run
 from swarm_client.deploy.changes import Plan
-from swarm_client.deploy.data.backup_plans import describe_backup
+from swarm_client.deploy.data.ways_back import describe_backups
 from swarm_client.deploy.deployment import Deployment
 from swarm_client.deploy.desired import Desired, assemble_options
 from swarm_client.deploy.outcome import Outcome
@@ -129,8 +129,8 @@ def _deploy(session: Session, options: argparse.Namespace, output: Output, repor
         run.deploy(deployment)
     finally:
         report.planned = terminal.plans[0].changes if terminal.plans else []
-        for backup in outcome.backups:  # also after a failed migration
-            output.line(f"Made {describe_backup(backup)} before {backup['Before']}.")
+        for line in describe_backups(outcome.backups):  # also after a failed migration
+            output.line(f"Made {line}.")
         output.warn(outcome.warnings)
     running = f"runs {', '.join(desired.named)}" if desired.named else "is running"
     output.heading(f"Stack {desired.name} {running}")

@@ -6,7 +6,7 @@ from swarm_cli.arguments import Commands, add_format, add_verb
 from swarm_cli.output import Output
 from swarm_cli.session import Session
 from swarm_client.api.answers import Json
-from swarm_client.deploy.data.backup_plans import list_finished_backups
+from swarm_client.deploy.data.ways_back import list_finished_backups
 from swarm_client.resources.backup_jobs import ID
 from swarm_client.resources.history import DOWN, FORWARD, find_running, read_history
 from swarm_client.resources.image_copies import find_lost
@@ -92,4 +92,9 @@ def _cells(entry: Entry, lost: set[str]) -> tuple[object, ...]:
 
 
 def _backups(entry: Entry) -> str:
-    return ", ".join(f"{it['Volume']} {it['Snapshot']['ID'][:ID]}" for it in list_finished_backups(entry))
+    """Release 0.10 has saved each volume on its own."""
+    names = (
+        it["Job"][:ID] if it["Snapshot"].get("Members") else f"{it['Volume']} {it['Snapshot']['ID'][:ID]}"
+        for it in list_finished_backups(entry)
+    )
+    return ", ".join(dict.fromkeys(names))

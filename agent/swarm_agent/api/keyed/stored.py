@@ -116,6 +116,11 @@ async def _on_stack(key: AccessKey, usual: Handler, context: Context) -> Respons
     return await usual(context)
 
 
+async def _about_backups(key: AccessKey, usual: Handler, context: Context) -> Response:
+    require_stack(key, context.term)
+    return await usual(_unlimited(context))
+
+
 _MAINTENANCE = "/swarm-agent/v1/maintenance/{id}"
 _VARIABLES = "/swarm-agent/v1/variables/{id}"
 _VOLUME = "/swarm-agent/v1/volumes/{id}"
@@ -127,6 +132,8 @@ _SPECIAL: dict[Call, Callable[[AccessKey, Handler, Context], Awaitable[Response]
     ("POST", _MAINTENANCE): _on_stack,
     ("DELETE", _MAINTENANCE): _on_stack,
     ("GET", "/swarm-agent/v1/routes"): _routes,
+    ("GET", "/swarm-agent/v1/stacks/{id}/backups"): _about_backups,
+    ("POST", "/swarm-agent/v1/stacks/{id}/backups"): _on_stack,
     ("GET", _VARIABLES): _on_stack,
     ("POST", _VARIABLES): _on_stack,
     ("GET", f"{_VARIABLES}/values"): _on_stack,

@@ -1,4 +1,5 @@
-"""State backups. The jobs treat the cluster's state as a volume that one of the managers owns and dumps."""
+"""The *subjects* of backups. The jobs treat the cluster's state as a volume that one of the managers owns and dumps,
+and a `HostFolder` as a volume of its host."""
 
 from __future__ import annotations
 
@@ -12,12 +13,13 @@ from swarm_agent.model.backup.backup_labels import (
     COMMAND,
     DEFAULT,
     MAX_PAUSE,
+    PATHS,
     PREFIX,
     PROOF_FIELDS,
     VOLUMES,
     read_plan,
 )
-from swarm_agent.model.backup.backups import STATE, BackupPlan, BackupState
+from swarm_agent.model.backup.backups import STATE, BackupPlan, BackupState, HostFolder, identify_folder
 from swarm_agent.model.errors import BadRequest, Conflict, refusing
 from swarm_agent.model.host.disks import disk_is_full, disk_is_short
 from swarm_agent.model.objects import Node
@@ -30,7 +32,7 @@ MIN_SECRET = 8  # bytes; scrypt slows guessing, but cannot protect a four-letter
 def read_state_plan(view: Reader, labels: Mapping[str, str]) -> BackupPlan | None:
     """Return the plan that these labels ask for; None without labels. Raises BadRequest."""
     for name in labels:
-        if name in (BEFORE, COMMAND, DEFAULT, MAX_PAUSE, VOLUMES, *PROOF_FIELDS) or not name.startswith(PREFIX):
+        if name in (BEFORE, COMMAND, DEFAULT, MAX_PAUSE, PATHS, VOLUMES, *PROOF_FIELDS) or not name.startswith(PREFIX):
             raise BadRequest(f"label {name} has no effect on state backups")
     with refusing(kind=BadRequest):
         if (plan := read_plan(labels)) is None:
@@ -47,7 +49,7 @@ def make_coverage(plan: BackupPlan) -> plans.Coverage:
 def list_coverages(view: Reader) -> dict[str, plans.Coverage]:
     """Return the backup coverage of each volume and of the cluster's state, by name."""
     state = view.get(BackupState, STATE)
-    return (plans.uses(view) if view.all(Volume) else {}) | ({STATE: make_coverage(state.plan)} if state else {})
+    return plans.uses(view) | ({STATE: make_coverage(state.plan)} if state else {})
 
 
 def make_state_volume(view: Reader, state: BackupState) -> Volume:
@@ -73,16 +75,32 @@ def make_state_volume(view: Reader, state: BackupState) -> Volume:
     return Volume(id=STATE, name=STATE, state=VolumeState.READY, node_id=owner, hostname=records.hostname(view, owner))
 
 
+def make_folder_volume(folder: HostFolder) -> Volume:
+    """Return a volume record for a folder. It is never stored."""
+    return Volume(
+        id=folder.id, name=folder.name, state=VolumeState.EXTERNAL, node_id=folder.node_id, hostname=folder.hostname
+    )
+
+
 def get_subject(view: Reader, id_: str) -> Volume | None:
-    """Return the volume that the BackupState with this id belongs to. The cluster's state counts as a volume."""
-    if id_ != STATE:
-        return view.get(Volume, id_)
-    return make_state_volume(view, state) if (state := view.get(BackupState, STATE)) is not None else None
+    """Return the volume that the BackupState with this id belongs to."""
+    state = view.get(BackupState, id_)
+    if state is not None and state.folder is not None:
+        return make_folder_volume(state.folder)
+    return make_state_volume(view, state) if state is not None and id_ == STATE else view.get(Volume, id_)
+
+
+def list_folders(view: Reader) -> list[Volume]:
+    return [make_folder_volume(state.folder) for state in view.all(BackupState) if state.folder is not None]
+
+
+def get_subject_by_name(view: Reader, name: str) -> Volume | None:
+    return records.by_name(view, name) or get_subject(view, STATE if name == STATE else identify_folder(name))
 
 
 def find_subject(view: Reader, name: str) -> Volume:
-    """Return the volume with this name, or the one for the cluster's state. Raises NotFound, Conflict."""
-    found = get_subject(view, STATE) if name == STATE else records.find_volume(view, name)
-    if found is None:
+    """Return the volume or folder with this name, or the cluster's state. Raises NotFound, Conflict."""
+    found = get_subject_by_name(view, name)
+    if found is None and name == STATE:
         raise Conflict("the cluster has no state backups", remedy="turn them on with swarm state set")
-    return found
+    return found or records.find_volume(view, name)

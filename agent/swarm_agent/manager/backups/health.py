@@ -12,7 +12,7 @@ from swarm_agent.model.times import SECOND, parse_rfc3339, rfc3339
 from swarm_agent.model.volume.volumes import Volume
 from swarm_agent.store.view import Reader
 
-from . import passwords, places, replication
+from . import jobs, passwords, places, replication
 from .cluster_state import get_subject
 
 GRACE = 3600 * SECOND
@@ -33,6 +33,8 @@ def assess_backups(view: Reader, volume_id: str, now: int) -> BackupHealth:
     volume = get_subject(view, volume_id)
     if refused := passwords.describe_problem(state, volume.name if volume else volume_id):
         word, problem = "failed", refused
+    elif replaced := jobs.describe_replaced_host(view, state):
+        word, problem = "failed", replaced
     elif state.failure is not None:
         word, problem = "failed", f"the last backup failed: {state.failure.error}"
     elif overdue:

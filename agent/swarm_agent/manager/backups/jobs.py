@@ -17,6 +17,7 @@ from swarm_agent.model.backup.backups import (
     STATE,
     BackupCause,
     BackupState,
+    HostFolder,
     Job,
     JobAction,
     JobOutcome,
@@ -109,36 +110,62 @@ def start_backup(
     hold: str = "",
 ) -> Started:
     """Back up the volume together with the others of its task. Raises Conflict."""
-    plan = require_state(tx, volume).plan
-    if plan.repository != CLUSTER and any(restoring.is_paused(it.spec.labels) for it in tx.all(Cluster)):
-        raise Conflict(restoring.WHY_PAUSED)
     group = [find_subject(tx, name) for name in use.together] if use is not None else [volume]
     for member in group:
-        _check_source(tx, member, volume.node_id)
-    container = _find_container(tx, volume, use) if plan.command else ""
-    job = Job(
-        id=new_id(rng), action=JobAction.BACKUP, node_id=volume.node_id, started_at=tx.now, container_id=container
-    )
-    job = replace(job, cause=cause, expire_now=expire_now, hold=hold)
+        if member.node_id != volume.node_id:
+            check_source(tx, member)
+            raise Conflict(f"volume {member.name} is not on the same host as the other volumes of its task")
+    if init and (folder := require_state(tx, volume).folder) is not None and use is not None and use.folder:
+        tx.update(replace(require_state(tx, volume), folder=replace(folder, node_id=use.folder.node_id)))
+        group = [find_subject(tx, volume.name)]
+    job = Job(id=new_id(rng), started_at=tx.now, cause=cause, expire_now=expire_now, hold=hold)
     for member in group:
-        state, others = require_state(tx, member), [it.id for it in group if it.id != member.id]
-        tx.update(replace(state, saved_with=others, former_keep=None if expire_now else state.former_keep))
-    for member in group:
-        # A repository that has held backups and is gone, as after a failed mount, must not be replaced silently.
-        may_create = init or places.may_be_missing(require_state(tx, member), volume.hostname)
-        begin_job(tx, member, replace(job, may_create=may_create))
+        begin_backup(tx, member, use, job, init=init)
     return Started(job=job.id, volumes=[member.name for member in group], hostname=volume.hostname)
 
 
-def _check_source(view: Reader, volume: Volume, node_id: str) -> None:
+def begin_backup(tx: Tx, volume: Volume, use: plans.Coverage | None, job: Job, *, init: bool = False) -> None:
+    """Give one volume its part of a backup. Raises Conflict."""
+    state = require_state(tx, volume)
+    if state.plan.repository != CLUSTER and any(restoring.is_paused(it.spec.labels) for it in tx.all(Cluster)):
+        raise Conflict(restoring.WHY_PAUSED)
+    check_source(tx, volume)
+    container = _find_container(tx, volume, use) if state.plan.command else ""
+    of_task = [find_subject(tx, name).id for name in (use.together if use is not None else ()) if name != volume.name]
+    tx.update(replace(state, saved_with=of_task, former_keep=None if job.expire_now else state.former_keep))
+    # A repository that has held backups and is gone, as after a failed mount, must not be replaced silently.
+    may_create = init or places.may_be_missing(state, volume.hostname)
+    begin_job(tx, volume, replace(job, node_id=volume.node_id, container_id=container, may_create=may_create))
+
+
+def check_source(view: Reader, volume: Volume) -> None:
+    """Raise Conflict unless the volume's host can read its data now."""
+    if replaced := describe_replaced_host(view, require_state(view, volume)):
+        raise Conflict(replaced)
     if volume.node_id and is_lost(view, volume.node_id):
         raise Conflict(f"the owner of volume {volume.name}, {volume.hostname}, is down")
     if volume.move is not None or volume.state in (VolumeState.SEARCHING, VolumeState.ARRIVING):
         raise Busy(f"volume {volume.name} is {'moving' if volume.move else volume.state}; try again afterwards")
-    if not volume.is_usable:
+    if not volume.is_usable and require_state(view, volume).folder is None:
         raise Conflict(f"volume {volume.name} is not ready: {volume.hold or volume.state}")
-    if volume.node_id != node_id:
-        raise Conflict(f"volume {volume.name} is not on the same host as the other volumes of its task")
+
+
+def find_folder_host(view: Reader, folder: HostFolder) -> Node | None:
+    """Return the node that has the folder's host name now, if it is up."""
+    nodes = (it for it in view.all(Node) if it.description.hostname == folder.hostname and not node_is_lost(it))
+    return min(nodes, key=lambda node: node.id != folder.node_id, default=None)
+
+
+def describe_replaced_host(view: Reader, state: BackupState) -> str:
+    """Return the problem of a folder whose host is another one than that of its backups, or ""."""
+    folder = state.folder
+    if folder is None or (host := find_folder_host(view, folder)) is None or host.id == folder.node_id:
+        return ""
+    restore = f"`swarm backup restore -p {folder.stack}`" if folder.stack else f"`swarm volume files {folder.name}`"
+    return (
+        f"{folder.hostname} was replaced, so {folder.volume or folder.path} may lack its data; {restore} brings the "
+        f"backup back, and `swarm volume backup {folder.name} --init` accepts the present files"
+    )
 
 
 def _find_container(tx: Tx, volume: Volume, use: plans.Coverage | None) -> str:
@@ -194,7 +221,7 @@ def cancel_job(tx: Tx, volume: Volume) -> None:
     if job.committed:
         target = job.to or volume.name
         raise Conflict(f"the restore cannot be cancelled: volume {target} has already switched to the restored data")
-    for state in tx.find(BackupState, node_id=job.node_id):
+    for state in tx.all(BackupState):
         if state.job is not None and state.job.id == job.id:
             tx.update(replace(end_job(state, tx.now, "a user cancelled it"), retry_at=""))
 
@@ -206,12 +233,15 @@ def end_job(state: BackupState, now: str, error: str = "", written: Snapshot | N
     if job.action is JobAction.COPY:
         again = parse_rfc3339(now) + (COPY_RETRY if error else COPY_AGAIN)
         return replace(state, job=None, copy_error=error, copy_at=rfc3339(again))
+    if job.action is JobAction.PREPARE:  # the backup itself meets the same error
+        return replace(state, job=None)
     outcome = JobOutcome(job=job.id, action=job.action, ended_at=now, error=error, snapshot=written)
     state = replace(state, job=None, outcomes=[outcome, *state.outcomes][:OUTCOMES])
     if job.action is not JobAction.BACKUP:
         return state
     if written is None:
         return record_failure(state, outcome)
+    state = replace(state, alone_because="") if job.members else state
     if job.cause is BackupCause.MANUAL and state.retry_at and state.covered_to < state.scheduled_to:
         return replace(state, last=written, failure=outcome if error else None)  # the schedule still gets its backup
     covered = max(state.covered_to, job.started_at)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import logging
 import random
+from collections.abc import Mapping
 from functools import partial
 
 from swarm_agent.manager.control import backup_plans as plans
@@ -18,20 +19,33 @@ from swarm_agent.model.backup.backups import STATE, BackupState, Job
 from swarm_agent.model.backup.default_backups import DefaultBackups
 from swarm_agent.model.backup.offsite import Offsite
 from swarm_agent.model.errors import Conflict, NotFound
-from swarm_agent.model.objects import Secret, Service
-from swarm_agent.model.times import SECOND, rfc3339
-from swarm_agent.model.volume.volume_labels import local_mounts
+from swarm_agent.model.objects import FeatureLevel, Secret, Service, Task
+from swarm_agent.model.stack.releases import Release
+from swarm_agent.model.times import SECOND, rfc3339, seconds_between
 from swarm_agent.model.volume.volumes import Volume
 from swarm_agent.store.store import Store
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Change, Reader
 
-from . import cluster_state, former_keep, jobs, offsite, offsite_steps, passwords, places, replication, search, steps
+from . import (
+    cluster_state,
+    former_keep,
+    jobs,
+    offsite,
+    offsite_steps,
+    passwords,
+    places,
+    replication,
+    schedule,
+    search,
+    steps,
+)
 from .cluster_state import get_subject
 
 log = logging.getLogger(__name__)
 
 PERIOD = 5.0  # seconds between checks of the schedules and of hosts that are down
+FORGET_AFTER = 90 * 86400.0  # seconds
 REPORT_LAG = 5 * SECOND  # how long a result waits for the report of the host that took the second copy
 
 
@@ -39,7 +53,7 @@ class BackupLoop(SingleLoop):
     """Starts and tracks backup jobs. It runs on the leader."""
 
     NAME = "backups"
-    KINDS = (Service, Volume, BackupState, Offsite, DefaultBackups, Secret)
+    KINDS = (Service, Task, Volume, BackupState, Offsite, DefaultBackups, Secret, FeatureLevel, Release)
 
     def __init__(self, store: Store, reports: HostReports, *, clock: Clock, rng: random.Random) -> None:
         super().__init__(store)
@@ -50,9 +64,15 @@ class BackupLoop(SingleLoop):
     def concerns(self, change: Change) -> bool:
         if change.kind is Service:
             specs = [service.spec for service in (change.old, change.new) if service is not None]
-            if default_plans.find_setting(self._store.view()) and any(local_mounts(it.task_template) for it in specs):
+            has_mounts = any(spec.task_template.container.mounts for spec in specs)
+            if has_mounts and default_plans.find_setting(self._store.view()):
                 return True
             return any(label.startswith(PREFIX) for spec in specs for label in spec.labels)
+        if change.kind is Task:  # its host may have got a folder
+            has_started = change.new and change.new.container_id and not (change.old and change.old.container_id)
+            return bool(has_started and change.new.spec.container.mounts)
+        if change.kind is Release:  # a backup may wait for its end, and a restore ends with it
+            return bool(change.old and change.old.is_open and not (change.new and change.new.is_open))
         if change.kind is Secret:
             secret = change.new or change.old
             return any(plans.may_mean(state.plan, secret) for state in self._store.view().all(BackupState))
@@ -60,11 +80,13 @@ class BackupLoop(SingleLoop):
 
     async def reconcile(self) -> None:
         view, now = self._store.view(), rfc3339(self._clock())
-        for state in view.all(BackupState):
-            if get_subject(view, state.id) is None:
-                await self._store.update(partial(Tx.delete, kind=BackupState, id_=state.id))
-        volumes = [*view.all(Volume), *filter(None, [get_subject(view, STATE)])]
         uses = cluster_state.list_coverages(view)
+        for state in view.all(BackupState):
+            if get_subject(view, state.id) is None or _is_forgotten(state, uses, now):
+                await self._store.update(partial(Tx.delete, kind=BackupState, id_=state.id))
+        folders = {use.folder.id: cluster_state.make_folder_volume(use.folder) for use in uses.values() if use.folder}
+        folders |= {folder.id: folder for folder in cluster_state.list_folders(self._store.view())}
+        volumes = [*view.all(Volume), *folders.values(), *filter(None, [get_subject(view, STATE)])]
         for volume in volumes:
             known, use = view.get(BackupState, volume.id), uses.get(volume.name)
             has_news = known is not None and (
@@ -79,8 +101,8 @@ class BackupLoop(SingleLoop):
                     await self._store.update(partial(search.advance_search, volume=volume, rng=self._rng))
             elif known is not None and passwords.needs_test(self._store.view(), known, volume):
                 await self._store.update(partial(passwords.start_test, volume=volume, rng=self._rng))
-            elif known is not None and use is not None and steps.is_due(known, now):
-                await self._start_backup(volume.id, use)
+            elif known is not None and use is not None and schedule.is_due(known, now):
+                await self._start_backup(volume.id, uses)
             elif known is not None and replication.needs_copy(self._store.view(), known, volume, now):
                 await self._store.update(partial(jobs.start_copy, volume=volume, rng=self._rng))
         for volume in volumes if offsite.get_setting(self._store.view()) is not None else ():
@@ -90,6 +112,8 @@ class BackupLoop(SingleLoop):
 
     def _advance_volume(self, volume_id: str, use: plans.Coverage | None, tx: Tx) -> BackupState | None:
         volume, known = get_subject(tx, volume_id), tx.get(BackupState, volume_id)
+        if volume is None and use is not None and use.folder is not None:
+            volume = cluster_state.make_folder_volume(use.folder)
         if volume_id == STATE and known is not None:
             use = cluster_state.make_coverage(known.plan)  # a user may have changed it since `use` was read
         if volume is None or (state := steps.apply_labels(known, volume, use, tx.now)) is None:
@@ -147,12 +171,12 @@ class BackupLoop(SingleLoop):
             return None
         return next((progress for progress in report.jobs if progress.id == job.id), None)
 
-    async def _start_backup(self, volume_id: str, use: plans.Coverage) -> None:
+    async def _start_backup(self, volume_id: str, uses: Mapping[str, plans.Coverage]) -> None:
         def record_start(tx: Tx, error: str = "") -> None:
             if (volume := get_subject(tx, volume_id)) is not None and error:
-                steps.record_failed_start(tx, volume, error)
+                schedule.record_failed_start(tx, volume, error)
             elif volume is not None:
-                steps.start_due_backup(tx, volume, use, self._rng)
+                schedule.start_due_backup(tx, volume, uses, self._rng)
 
         try:
             await self._store.update(record_start)
@@ -161,6 +185,13 @@ class BackupLoop(SingleLoop):
         except (Conflict, NotFound) as error:
             log.warning("a scheduled backup cannot start: %s", error)
             await self._store.update(partial(record_start, error=str(error)))
+
+
+def _is_forgotten(state: BackupState, uses: Mapping[str, plans.Coverage], now: str) -> bool:
+    """Return whether it is about a folder that no service has had for long. Its repository stays."""
+    if state.folder is None or state.folder.name in uses or state.job is not None:
+        return False
+    return state.last is None or seconds_between(state.last.time, now) > FORGET_AFTER
 
 
 def _log_outcome(volume: Volume, before: BackupState | None, after: BackupState | None) -> None:

@@ -13,7 +13,7 @@ from swarm_agent.model.volume.volumes import Volume
 from swarm_agent.store.view import Reader
 
 from . import jobs, offsite, offsite_steps
-from .cluster_state import get_subject
+from .cluster_state import get_subject, list_folders
 from .health import GRACE, GRACE_WHILE_RUNNING
 from .offsite import Phase, derive_phase, get_copy
 
@@ -27,7 +27,7 @@ def build_status(view: Reader, now: int) -> OffsiteStatus:
     password = of_state.plan.password_secret if of_state is not None else ""
     if setting is None:
         return OffsiteStatus(password_secret=password)
-    ids = [STATE, *(it.id for it in sorted(view.all(Volume), key=lambda it: it.name))]
+    ids = [STATE, *(it.id for it in sorted([*view.all(Volume), *list_folders(view)], key=lambda it: it.name))]
     copies = [assess_copy(view, id_, now) for id_ in ids] + _list_unmanaged_volumes(view)
     return OffsiteStatus(
         repository=setting.repository,
@@ -43,7 +43,7 @@ def _list_unmanaged_volumes(view: Reader) -> list[OffsiteHealth]:
     for service in view.all(Service):
         if not volume_labels.is_managed(service.spec.labels):
             names |= {mount.source for mount in volume_labels.local_mounts(service.spec.task_template)}
-    names -= {it.name for it in view.all(Volume)}
+    names -= {it.name for it in view.all(Volume)} | {it.folder.volume for it in view.all(BackupState) if it.folder}
     return [OffsiteHealth(volume=name, reason="it is not managed, so it has no backups") for name in sorted(names)]
 
 

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from swarm_agent.manager.control import backup_plans as plans
 from swarm_agent.manager.feeds import Feed
 from swarm_agent.model.backup.backup_messages import Access, BackupOrders, JobOrder, Mirroring, Part, RepositoryGrant
-from swarm_agent.model.backup.backups import CLUSTER, BackupState, Job, JobAction
+from swarm_agent.model.backup.backups import CLUSTER, BackupState, Job, JobAction, JointPause
 from swarm_agent.model.backup.offsite import Offsite
 from swarm_agent.model.backup.proofs import ProofState
 from swarm_agent.model.objects import Node
@@ -19,7 +19,7 @@ from swarm_agent.model.volume.volumes import Volume
 from swarm_agent.store.view import Reader
 
 from . import former_keep, offsite, places, spared
-from .cluster_state import get_subject
+from .cluster_state import get_subject, list_folders
 
 
 def build_orders(view: Reader, node: Node) -> BackupOrders | None:
@@ -29,15 +29,28 @@ def build_orders(view: Reader, node: Node) -> BackupOrders | None:
     parts: dict[str, list[Part]] = {volume.copy_id: [] for volume in kept}
     for state in view.find(BackupState, node_id=node.id):
         volume = get_subject(view, state.id)
-        if volume is not None and state.job is not None and not state.job.committed:
+        if volume is not None and state.job is not None and (not state.job.committed or _installs_folder(state)):
             with contextlib.suppress(ValueError):  # a secret is gone, so the loop ends the job
                 part = _build_part(view, places.adapt_state_to_job(state, state.job), state.job, volume)
                 parts.setdefault(state.job.id, []).append(part)
     parts |= _build_offsite_parts(view, node)
     if not parts and not view.all(BackupState):
         return None
-    orders = [JobOrder(id=id_, parts=sorted(parts[id_], key=lambda part: part.name)) for id_ in sorted(parts)]
-    return BackupOrders(orders=orders, grants=_list_job_grants(view, node) + _list_proof_grants(view, node))
+    orders = [
+        JobOrder(id=id_, parts=sorted(parts[id_], key=lambda part: part.name), joint_pause=view.get(JointPause, id_))
+        for id_ in sorted(parts)
+    ]
+    grants = _list_job_grants(view, node) + _list_proof_grants(view, node)
+    return BackupOrders(orders=orders, grants=grants, volume_ids=_list_own_subjects(view, node))
+
+
+def _installs_folder(state: BackupState) -> bool:
+    return state.folder is not None and state.job is not None and not state.job.to
+
+
+def _list_own_subjects(view: Reader, node: Node) -> list[str]:
+    managed = [volume.id for volume in view.find(Volume, node_id=node.id) if view.get(BackupState, volume.id)]
+    return sorted([*managed, *(folder.id for folder in list_folders(view) if folder.node_id == node.id)])
 
 
 def _build_offsite_parts(view: Reader, node: Node) -> dict[str, list[Part]]:
@@ -52,8 +65,9 @@ def _build_offsite_parts(view: Reader, node: Node) -> dict[str, list[Part]]:
 
 
 def _build_part(view: Reader, state: BackupState, job: Job, volume: Volume) -> Part:
-    access = Access(CLUSTER, b"") if job.action is JobAction.COPY else plans.access(view, state.plan, volume.name)
-    order = offsite.make_order(view, state, volume.name) if job.offsite else None
+    needs_secrets = job.action not in (JobAction.COPY, JobAction.PREPARE) and not job.committed
+    access = plans.access(view, state.plan, volume.name) if needs_secrets else Access(CLUSTER, b"")
+    order = offsite.make_order(view, state, volume.name) if job.offsite and needs_secrets else None
     return Part(
         volume_id=volume.id,
         name=volume.name,
@@ -65,6 +79,7 @@ def _build_part(view: Reader, state: BackupState, job: Job, volume: Volume) -> P
         offsite=order,
         spared=spared.list_protected_jobs(view, state, volume.name),
         held=spared.list_held_sets(view, state, job),
+        folder=state.folder,
     )
 
 
@@ -98,4 +113,4 @@ def _list_proof_grants(view: Reader, node: Node) -> list[RepositoryGrant]:
     return sorted(grants)
 
 
-FEED = Feed(kinds=(BackupState, ProofState, Volume, Offsite), compute=build_orders)
+FEED = Feed(kinds=(BackupState, JointPause, ProofState, Volume, Offsite), compute=build_orders)

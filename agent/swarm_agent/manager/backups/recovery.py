@@ -66,6 +66,7 @@ def _plan_volume(view: Reader, volume: Volume, target_id: str, owners: NewOwners
         generation=volume.generation,
         configured=state is not None,
         partners=[partner.name for _, partner in sets.list_partners(view, volume)],
+        lost_mates=[mate.name for _, mate in sets.list_lost_mates(view, volume)],
         missing_images=service_start.describe_missing_images(view, volume),
     )
     if node_id := _find_intact_node(view, volume):
@@ -91,6 +92,7 @@ def _plan_volume(view: Reader, volume: Volume, target_id: str, owners: NewOwners
     place = findings.describe_place(state, usable) if state is not None and usable is not None else ""
     warnings = describe_failed_proof(view, volume, usable) + list_newer_data_warnings(view, volume, usable)
     warnings += _describe_time_mismatch(view, volume, usable, () if allow_mix else entry.partners)
+    warnings += sets.describe_staying_mates(view, volume)
     warnings += findings.describe_newer(view, state, volume) if state is not None else []
     if state is not None and usable is not None:  # clients compare plans by it
         usable = replace(usable, generation=jobs.apply_restored_generation(state, usable).generation)
@@ -101,7 +103,7 @@ def _plan_volume(view: Reader, volume: Volume, target_id: str, owners: NewOwners
 def _choose_set_backup(view: Reader, volume: Volume) -> sets.SetChoice:
     intact = {partner.name: "" for _, partner in sets.list_partners(view, volume) if _find_intact_node(view, partner)}
     list_readable = partial(findings.list_readable_backups, view)
-    return sets.choose_backup(view, volume, list_readable, intact | sets.find_settled(view, volume))
+    return sets.choose_for_recovery(view, volume, list_readable, intact | sets.find_settled(view, volume))
 
 
 def _find_readable_copy(view: Reader, volume: Volume, node_id: str, snapshot: Snapshot | None) -> Snapshot | None:

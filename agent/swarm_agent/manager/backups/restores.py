@@ -54,7 +54,7 @@ def start_restore(tx: Tx, volume: Volume, request: VolumeRestoreRequest, rng: ra
     if request.dry_run:
         return answer
     job = Job(id=new_id(rng), action=JobAction.RESTORE, node_id=node.id, started_at=tx.now, snapshot=snapshot)
-    is_recovery = not request.to and records.data_is_lost(tx, volume)
+    is_recovery = not request.to and state.folder is None and records.data_is_lost(tx, volume)
     jobs.begin_job(tx, volume, replace(job, to=request.to, recovery=is_recovery, repository=snapshot.repository))
     return replace(answer, job=job.id)
 
@@ -74,6 +74,9 @@ def check_commit(tx: Tx, volume: Volume, job: Job) -> None:
 def commit_restore(tx: Tx, state: BackupState, volume: Volume, job: Job, rng: random.Random) -> BackupState:
     """Make the restored folder the data of its volume. Raises ClusterError before it writes anything."""
     check_commit(tx, volume, job)
+    if state.folder is not None and job.snapshot is not None and not job.to:
+        committed = replace(job, committed=True, step="replacing the files")
+        return replace(state, restored_from=job.snapshot.job, job=committed)
     new = records.replace_data(tx, job.to or volume.name, job.node_id, DataOrigin.RESTORE, job.id, rng=rng)
     if job.for_preview:
         tx.update(replace(new, labels={STACK: read_stack(job.to)}))
@@ -158,6 +161,10 @@ def _check_in_place(tx: Tx, volume: Volume, snapshot: Snapshot, request: VolumeR
             f"backup {snapshot.id[:8]} is a command's output, which cannot replace the files of volume {volume.name}; "
             "restore it with --to NEW_VOLUME, and load the file `dump` in that volume with your database's own tool"
         )
+    if (folder := jobs.require_state(tx, volume).folder) is not None:
+        if (host := jobs.find_folder_host(tx, folder)) is None:
+            raise Conflict(f"{folder.hostname}, which has {folder.volume or folder.path}, is down or was removed")
+        return host
     if volume.state not in (VolumeState.READY, VolumeState.ARRIVING):
         raise Conflict(f"volume {volume.name} is {volume.state}", remedy=f"see swarm volume inspect {volume.name}")
     if volume.move is not None:
@@ -179,6 +186,8 @@ def _check_in_place(tx: Tx, volume: Volume, snapshot: Snapshot, request: VolumeR
 
 
 def _list_warnings(view: Reader, volume: Volume, state: BackupState, snapshot: Snapshot) -> list[str]:
+    if state.folder is not None:
+        return recovery.describe_failed_proof(view, volume, snapshot)
     found, saved_together = [], {volume.id, *(partner.id for _, partner in sets.list_partners(view, volume))}
     if findings.find_newest_backup(state, volume, [snapshot]) is None:
         found.append("this backup holds earlier data of that name, possibly from another cluster")

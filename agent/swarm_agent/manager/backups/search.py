@@ -136,7 +136,7 @@ def record_answer(
         return state
     disk = (place.hostname if result.on_host else "") if place.is_folder else None
     found = findings.select_backups_to_store(state, volume, listed)
-    if sets.list_partners(view, volume):
+    if sets.list_partners(view, volume) or any(it.members for it in listed):
         found = newest_first({*found, *(listed[:MAX_OF_FOLDER] if place.is_folder else listed)})
     found = [replace(it, hostname=disk, offsite=place.offsite, repository=job.repository) for it in found]
     search = search.answered(replace(place, snapshots=found, error=result.copy_error))

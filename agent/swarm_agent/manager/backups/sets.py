@@ -2,6 +2,8 @@
 
 A *set* is the backups of one job: a task's volumes at one instant. Those volumes are *partners*. Each is stored and
 copied on its own, so the newest set may be incomplete. Partners with data of different instants are a *mix*.
+
+The other volumes of the project are *mates*. One of them may be restored alone, but lost ones come back together.
 """
 
 from __future__ import annotations
@@ -78,6 +80,70 @@ def choose_backup(
         f"{names} cannot be restored to the same instant"
     )
     return SetChoice(chosen, note=note)
+
+
+def list_mates(view: Reader, volume: Volume) -> list[tuple[BackupState, Volume]]:
+    """Return the other managed volumes with backups of the volume's project, without its partners."""
+    uses = plans.uses(view)
+    use = uses.get(volume.name)
+    names = [
+        name for name, it in uses.items() if use and use.stack and it.stack == use.stack and name not in use.together
+    ]
+    mates = filter(None, (records.by_name(view, name) for name in sorted(names)))
+    return [(state, mate) for mate in mates if (state := view.get(BackupState, mate.id))]
+
+
+def list_lost_mates(view: Reader, volume: Volume) -> list[tuple[BackupState, Volume]]:
+    return [(state, mate) for state, mate in list_mates(view, volume) if records.data_is_lost(view, mate)]
+
+
+def describe_staying_mates(view: Reader, volume: Volume) -> list[str]:
+    """Return a warning about the rest of the project, if that keeps its present data."""
+    state = view.get(BackupState, volume.id) or BackupState()
+    followed = state.recover_from if state.recover_generation == volume.generation else ""
+    mates = [(theirs, it) for theirs, it in list_mates(view, volume) if not records.data_is_lost(view, it)]
+    names = ", ".join(it.name for theirs, it in mates if not followed or theirs.restored_from != followed)
+    advice = "`swarm backup restore` takes the whole project to one instant"
+    return [f"the project's other volumes keep their present data: {names}; {advice}"] if names else []
+
+
+def choose_for_recovery(
+    view: Reader, volume: Volume, list_backups: ListBackups, settled: Mapping[str, str] | None = None
+) -> SetChoice:
+    """Like `choose_backup`, but prefer a backup of the instant that the project's other lost volumes get too."""
+    others = (*list_mates(view, volume), *list_partners(view, volume))
+    lost = [(state, other) for state, other in others if records.data_is_lost(view, other)]
+    return _choose_with(view, volume, list_backups, find_settled(view, volume) if settled is None else settled, lost)
+
+
+def choose_after_total_loss(view: Reader, volume: Volume, list_backups: ListBackups) -> SetChoice:
+    """Return what a recovery will choose once all hosts of this state are lost."""
+    return _choose_with(view, volume, list_backups, {}, [*list_mates(view, volume), *list_partners(view, volume)])
+
+
+def _choose_with(
+    view: Reader,
+    volume: Volume,
+    list_backups: ListBackups,
+    settled: Mapping[str, str],
+    lost: Sequence[tuple[BackupState, Volume]],
+) -> SetChoice:
+    choice, state = choose_backup(view, volume, list_backups, settled), view.get(BackupState, volume.id)
+    if state is None or choice.snapshot is None or choice.snapshot.dump or choice.mix:
+        return choice
+    own = findings.rank_own_backups(state, volume, list_backups(state, volume))
+    offers = [[it.job for it in own]]
+    for theirs, other in lost:
+        ranked = findings.rank_own_backups(theirs, other, list_backups(theirs, other))
+        if any(it.members and not it.dump for it in ranked):
+            offers.append([it.job for it in ranked])
+    is_decided = state.recover_from and state.recover_generation == volume.generation
+    job = state.recover_from if is_decided else _find_common_job(offers)
+    chosen = next((it for it in own if it.job == job), None)
+    if chosen is None or chosen.order >= choice.snapshot.order or any(settled.values()):
+        return choice
+    newer = f"its newer backup {choice.snapshot.id[:8]} of {choice.snapshot.time[:19]}Z"
+    return SetChoice(chosen, note=f"{newer} is skipped: the project's other lost volumes cannot get that instant")
 
 
 def _find_common_job(offers: Sequence[Sequence[str]]) -> str:

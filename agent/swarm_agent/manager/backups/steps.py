@@ -1,4 +1,4 @@
-"""The leader's next step for one volume's backups: follow its labels, follow its job, start a scheduled backup."""
+"""The leader's next step for one volume's backups: follow its labels, and follow its job."""
 
 from __future__ import annotations
 
@@ -20,7 +20,6 @@ from swarm_agent.model.backup.backups import (
     BackupState,
     Job,
     JobAction,
-    JobOutcome,
     OffsiteCopy,
     Snapshot,
 )
@@ -36,6 +35,7 @@ from . import (
     findings,
     former_keep,
     jobs,
+    joint_pauses,
     offsite,
     passwords,
     places,
@@ -43,7 +43,6 @@ from . import (
     search,
     set_restores,
 )
-from .health import find_next_due
 
 DOWN_FOR = 60.0
 """Seconds after which the job of a host that is down has failed. It survives a short network fault."""
@@ -55,6 +54,8 @@ _NO_ROOM = re.compile(
     r"the host needs .* free in |; make room there|has no room for|No space left|/swarm-volumes/\S+ no space left"
 )
 """How the agents of all releases, restic and the kernel report the host's full disk, but not a storage server's."""
+_OF_MEMBER = "the backup of its project's volume"
+_MEMBERS = re.compile(r"[0-9a-f]{0,6000}")
 _TAG = re.compile(r"[0-9a-z-]{1,64}")
 
 
@@ -64,6 +65,9 @@ def apply_labels(state: BackupState | None, volume: Volume, use: plans.Coverage 
         if use is None:
             return None
         state = BackupState(id=volume.id, plan=use.plan, series=volume.id, scheduled_to=now, covered_to=now)
+    if use is not None and use.folder is not None:  # a new host of that name is not taken for the one with the data
+        node_id = state.folder.node_id if state.folder is not None and state.last else use.folder.node_id
+        state = replace(state, folder=replace(use.folder, node_id=node_id))
     plan = use.plan if use is not None else replace(state.plan, schedule="")
     series = f"{volume.id}-{volume.emptied}" if volume.emptied else volume.id
     series = state.series if volume.id == STATE else series
@@ -109,9 +113,11 @@ def follow_job(
     job = state.job
     if job is None:
         return state
+    result = next((it for it in progress.results if it.volume_id == volume.id), None) if progress else None
+    if job.committed and state.folder is not None and not job.to:
+        return _follow_folder(tx, state, job, result)
     if job.committed:
         return _follow_installation(tx, state, job, records.by_name(tx, job.to) if job.to else volume)
-    result = next((it for it in progress.results if it.volume_id == volume.id), None) if progress else None
     obstacle = _find_obstacle(tx, state, job, volume)
     if result is not None and (job.action is not JobAction.RESTORE or not obstacle):
         return _finish_job(tx, state, job, volume, result, rng)
@@ -121,7 +127,7 @@ def follow_job(
 
 
 def _find_obstacle(tx: Tx, state: BackupState, job: Job, volume: Volume) -> str:
-    if job.action is JobAction.COPY:
+    if job.action in (JobAction.COPY, JobAction.PREPARE):
         return _describe_lost_host(tx, job, tx.now)
     if volume.generation != job.generation and job.action is not JobAction.LIST and not job.to:
         return "the volume was moved or replaced meanwhile"
@@ -131,7 +137,21 @@ def _find_obstacle(tx: Tx, state: BackupState, job: Job, volume: Volume) -> str:
             offsite.make_order(tx, places.adapt_state_to_job(state, job), volume.name)
     except ValueError as error:
         return str(error)
-    return _describe_lost_host(tx, job, tx.now) or set_restores.find_failed_partner(tx, job)
+    if job.action is JobAction.BACKUP:
+        return _describe_lost_host(tx, job, tx.now) or _find_failed_member(tx, job)
+    return _describe_lost_host(tx, job, tx.now) or set_restores.find_obstacle(tx, job)
+
+
+def _find_failed_member(view: Reader, job: Job) -> str:
+    """Return why a backup on several hosts cannot capture all its volumes any more, or ""."""
+    for volume_id in () if joint_pauses.is_captured(view, job.id) else job.partner_jobs:
+        state, member = view.get(BackupState, volume_id), cluster_state.get_subject(view, volume_id)
+        if state is None or member is None:
+            return "another volume of its project was removed"
+        if state.job is None or state.job.id != job.id:
+            error = next((it.error for it in state.outcomes if it.job == job.id), "its job has ended")
+            return error if error.startswith(_OF_MEMBER) else f"{_OF_MEMBER} {member.name} failed: {error}"
+    return ""
 
 
 def _describe_lost_host(view: Reader, job: Job, now: str) -> str:
@@ -146,7 +166,7 @@ def _finish_job(
     tx: Tx, state: BackupState, job: Job, volume: Volume, result: PartResult, rng: random.Random
 ) -> BackupState:
     error = describe_error(tx, job, result)
-    if job.action is JobAction.COPY:
+    if job.action in (JobAction.COPY, JobAction.PREPARE):
         return jobs.end_job(state, tx.now, error or sanitize_text(result.copy_error))
     if state.id != STATE and not search.is_asking(state, job):
         state = passwords.record_job_result(state, job, error)
@@ -243,6 +263,16 @@ def _follow_installation(tx: Tx, state: BackupState, job: Job, target: Volume | 
     return jobs.end_job(state, tx.now, f"{gone}; it finishes the restore when it returns") if gone else state
 
 
+def _follow_folder(tx: Tx, state: BackupState, job: Job, result: PartResult | None) -> BackupState:
+    """Follow the host that puts a restored folder in place. Only its success makes it the host with the data."""
+    if result is None or not result.is_installed or state.folder is None:
+        gone = _describe_lost_host(tx, job, tx.now)
+        return jobs.end_job(state, tx.now, f"{gone}, so the folder may be half restored") if gone else state
+    if not result.error:
+        state = replace(state, folder=replace(state.folder, node_id=job.node_id), last=job.snapshot, search=None)
+    return jobs.end_job(state, tx.now, describe_error(tx, job, result))
+
+
 def _discards_last_backup(last: Snapshot, restored: Snapshot, job: Job) -> bool:
     """Return whether the restore discards the data of the last backup.
 
@@ -265,7 +295,8 @@ def sanitize_text(text: str) -> str:
 
 def _sanitize_snapshot(snapshot: Snapshot) -> Snapshot | None:
     """Return a host's snapshot as it may be stored, or None."""
-    numbers = all(0 <= number < 2**62 for number in (snapshot.size, snapshot.generation, snapshot.number))
+    counts = snapshot.size, snapshot.generation, snapshot.number, snapshot.deployment, snapshot.before
+    numbers = all(0 <= number < 2**62 for number in counts) and _MEMBERS.fullmatch(snapshot.members)
     if not (numbers and _ID.fullmatch(snapshot.id) and all(map(_TAG.fullmatch, (snapshot.series, snapshot.job)))):
         return None
     try:
@@ -273,40 +304,3 @@ def _sanitize_snapshot(snapshot: Snapshot) -> Snapshot | None:
         return replace(snapshot, hostname=None, offsite=False, repository="", time=time)
     except (ValueError, OverflowError, OSError):
         return None
-
-
-# --- the schedule ----------------------------------------------------------------------------------------------------
-
-
-def is_due(state: BackupState, now: str) -> bool:
-    is_free = state.job is None or state.job.gives_way
-    return is_free and (_is_scheduled(state, now) or "" < state.retry_at <= now)
-
-
-def _is_scheduled(state: BackupState, now: str) -> bool:
-    due = find_next_due(state, state.scheduled_to)
-    return due is not None and due <= parse_rfc3339(now)
-
-
-def _find_cause(state: BackupState, now: str) -> BackupCause:
-    """Return why a backup is due. It counts as scheduled while the schedule lacks one."""
-    owed = find_next_due(state, min(state.covered_to, state.scheduled_to))
-    return BackupCause.SCHEDULED if owed is not None and owed <= parse_rfc3339(now) else BackupCause.AUTOMATIC
-
-
-def start_due_backup(tx: Tx, volume: Volume, use: plans.Coverage, rng: random.Random) -> None:
-    """Start the volume's scheduled or automatic backup. Missed times give one backup. Raises ClusterError."""
-    state = jobs.require_state(tx, volume)
-    if is_due(state, tx.now):
-        for name in jobs.start_backup(tx, volume, use, rng, _find_cause(state, tx.now)).volumes:
-            tx.update(_record_attempt(jobs.require_state(tx, cluster_state.find_subject(tx, name)), tx.now))
-
-
-def record_failed_start(tx: Tx, volume: Volume, error: str) -> None:
-    """Record that the scheduled backup could not start."""
-    outcome = JobOutcome(job="", action=JobAction.BACKUP, ended_at=tx.now, error=error)
-    tx.update(jobs.record_failure(_record_attempt(jobs.require_state(tx, volume), tx.now), outcome))
-
-
-def _record_attempt(state: BackupState, now: str) -> BackupState:
-    return replace(state, scheduled_to=now, retry_at="", failures=0 if _is_scheduled(state, now) else state.failures)

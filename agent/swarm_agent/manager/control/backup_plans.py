@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import base64
-from collections.abc import Container, Mapping
+from collections.abc import Container, Iterator
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -15,47 +15,78 @@ from swarm_agent.manager.predicates import is_live
 from swarm_agent.model.backup import backup_labels
 from swarm_agent.model.backup.backup_keys import read_keys
 from swarm_agent.model.backup.backup_messages import Access
-from swarm_agent.model.backup.backups import STATE, BackupPlan, BackupState
+from swarm_agent.model.backup.backups import STATE, BackupPlan, BackupState, HostFolder
 from swarm_agent.model.backup.default_backups import DefaultBackups
 from swarm_agent.model.errors import InvalidArgument, concerning, refusing
+from swarm_agent.model.levels import V0_11
 from swarm_agent.model.objects import Secret, Service, Task
 from swarm_agent.model.service.depends_on import STACK
-from swarm_agent.model.service.extensions import COMPOSE
+from swarm_agent.model.service.extensions import COMPOSE, dependencies
 from swarm_agent.model.service.runs import is_run, stack_in
 from swarm_agent.model.specs import Mount, ServiceSpec
 from swarm_agent.model.volume import volume_labels
 from swarm_agent.model.volume.volume_labels import local_mounts
-from swarm_agent.model.volume.volumes import Volume
+from swarm_agent.model.volume.volumes import Volume, VolumeState
 from swarm_agent.store.view import Reader
 
-from . import default_plans
+from . import default_plans, folder_plans, levels
 
 
 class Coverage(NamedTuple):
-    """Why a volume is backed up. `together`: the volumes of its task that are saved with it, itself included."""
+    """Why a volume is backed up. `together`: the volumes of its task that are saved with it, itself included.
+    `stack`: the project in whose backups it is."""
 
     service_id: str
     plan: BackupPlan
     together: tuple[str, ...]
+    stack: str = ""
+    folder: HostFolder | None = None
 
 
 def uses(view: Reader) -> dict[str, Coverage]:
     """The volumes that the services' labels or the default backups cover, by name."""
     labelled, setting = list_labelled(view), default_plans.find_setting(view)
-    return labelled | (list_defaults(view, setting, labelled) if setting is not None else {})
+    managed = labelled | (list_defaults(view, setting, labelled) if setting is not None else {})
+    return (dict(_list_folders(view, setting)) if levels.current(view) >= V0_11 else {}) | managed
 
 
 def list_labelled(view: Reader) -> dict[str, Coverage]:
     """The volumes whose services name a repository."""
     found: dict[str, Coverage] = {}
-    owners = Owners(view)
+    owners, defaults = Owners(view), default_plans.Defaults(view, default_plans.find_setting(view))
     for service in view.all(Service):
         if (plan := _plan(view, service.spec)) is not None:
+            spec, plan = service.spec, defaults.add_schedule(plan, service)
             for slot in _list_slots(view, service):
-                asked = _names(service.spec, plan, slot)
-                names = tuple(name for name in asked if not _is_covered_by_lender(owners, service.spec, name))
-                found = dict.fromkeys(names, Coverage(service.id, plan, names)) | found
+                asked = [name for name in _names(spec, plan, slot) if not _is_external(view, name)]
+                names = tuple(name for name in asked if not _is_covered_by_lender(owners, spec, name))
+                found = {it: Coverage(service.id, plan, names, _find_stack(owners, spec, it)) for it in names} | found
     return found
+
+
+def _is_external(view: Reader, name: str) -> bool:
+    return any(volume.state is VolumeState.EXTERNAL for volume in view.find(Volume, volume=name))
+
+
+def _find_stack(owners: Owners, spec: ServiceSpec, volume: str) -> str:
+    return owners.volume(volume) or stack_in(spec.labels)
+
+
+def _list_folders(view: Reader, setting: DefaultBackups | None) -> Iterator[tuple[str, Coverage]]:
+    """Yield the folders by name. Of several services, one with labels comes last, so it counts."""
+    owners, defaults = Owners(view), default_plans.Defaults(view, setting)
+    services = [it for it in view.all(Service) if it.spec.task_template.container.mounts and not is_run(it)]
+    for service in sorted(services, key=lambda it: (bool(_ours(it.spec)), it.spec.name)):
+        own, stack = _plan(view, service.spec), stack_in(service.spec.labels)
+        plan = defaults.add_schedule(own, service) if own else defaults.make_plan(service, service.spec.labels)
+        mounts = folder_plans.list_folder_mounts(service, plan) if plan is not None else []
+        if plan is None or not mounts or previews.find_owner(view, service):
+            continue
+        folders = {it.name: it for mount in mounts for it in folder_plans.list_folders(view, service, mount)}
+        for name, folder in folders.items():
+            is_own = not folder.volume or (owners.volume(folder.volume) or stack) == stack
+            if is_own and not view.find(Volume, volume=name):
+                yield name, Coverage(service.id, replace(plan, command=""), (name,), stack, folder)
 
 
 def _list_slots(view: Reader, service: Service) -> list[int]:
@@ -64,45 +95,55 @@ def _list_slots(view: Reader, service: Service) -> list[int]:
 
 def list_defaults(view: Reader, setting: DefaultBackups, labelled: Container[str]) -> dict[str, Coverage]:
     """The other managed volumes that a service mounts. Of several services, the labels of the volume's owners count,
-    and one that leaves the volume out wins. A proof starts the service that has it, so jobs and readers come last."""
-    owners, left_out = Owners(view), set[str]()
+    and one that leaves the volume out wins. A dump leaves nothing out: the service's other volumes keep their files."""
+    owners, left_out, defaults = Owners(view), set[str](), default_plans.Defaults(view, setting)
     claims: list[tuple[tuple[bool, ...], Service, BackupPlan, list[str]]] = []
     for service in (it for it in view.all(Service) if local_mounts(it.spec.task_template)):
         if is_run(service) or previews.find_owner(view, service):
             continue
         spec = service.spec
+        has_dump = backup_labels.COMMAND in spec.labels and not backup_labels.declines_default(spec.labels)
         for slot in _list_slots(view, service):
             mounts = {volume_labels.name_of(it, spec.name, slot): it for it in local_mounts(spec.task_template)}
             managed = sorted(name for name in mounts if name not in labelled and view.find(Volume, volume=name))
+            managed = [name for name in managed if not _is_external(view, name)]
             own = [name for name in managed if _may_decide(owners, spec, name, mounts[name])]
-            plan = _complete_plan(setting, spec.labels, f"{spec.name}.{slot}")
+            plan = defaults.make_plan(service, spec.labels, slot)
             chosen = [name for name in own if plan is not None and name in _names(spec, plan, slot)]
-            left_out |= set(own) - set(chosen)
-            is_reader = all(mounts[name].read_only for name in chosen)
-            rank = not backup_labels.adjusts_default(spec.labels), service.job_status is not None, is_reader
+            rest = [name for name in own if name not in chosen]
+            left_out.update(() if has_dump else rest)
+            rank = _rank_claim(service, is_reader=all(mounts[name].read_only for name in chosen))
             claims += [(rank, service, plan, chosen)] if plan is not None else []
-            if plain := _complete_plan(setting, {}, f"{spec.name}.{slot}"):
-                claims += [((True,) * 4, service, plain, [name]) for name in managed if name not in own]
+            if plain := defaults.make_plan(service, {}, slot):
+                last = (True,) * (len(rank) + 1)
+                claims += [(last, service, plain, [name]) for name in managed if name not in own]
+                claims += [(last, service, plain, rest)] if has_dump else []
     found: dict[str, Coverage] = {}
     for _, service, plan, asked in sorted(claims, key=lambda claim: (claim[0], claim[1].spec.name)):
         names = tuple(name for name in asked if name not in found and name not in left_out)
         has_own_keep = backup_labels.KEEP in service.spec.labels and backup_labels.adjusts_default(service.spec.labels)
         for name in names:
             continued = default_plans.continue_plan(view, plan, name, has_own_keep=has_own_keep)
-            found[name] = Coverage(service.id, continued, names)
+            found[name] = Coverage(service.id, continued, names, _find_stack(owners, service.spec, name))
     return found
+
+
+def _rank_claim(service: Service, *, is_reader: bool) -> tuple[bool, ...]:
+    """A restore test starts the first service, without a network. So that is the one with the best check."""
+    labels, check = service.spec.labels, service.spec.task_template.container.healthcheck
+    return (
+        not backup_labels.adjusts_default(labels),
+        backup_labels.VERIFY_COMMAND not in labels,
+        service.job_status is not None,
+        is_reader,
+        check is None or check.test[:1] in ([], ["NONE"]),
+        bool(dependencies(labels)),
+    )
 
 
 def _may_decide(owners: Owners, spec: ServiceSpec, name: str, mount: Mount) -> bool:
     owner = owners.volume(name)
     return owner == stack_in(spec.labels) or (not owner and not mount.read_only)
-
-
-def _complete_plan(setting: DefaultBackups, labels: Mapping[str, str], name: str) -> BackupPlan | None:
-    """Return the default plan of a service with these labels; None if they ask for none."""
-    if backup_labels.names_repository(labels) or backup_labels.declines_default(labels):
-        return None
-    return backup_labels.plan_of(default_plans.complete_labels(setting, labels, name))
 
 
 def _is_covered_by_lender(owners: Owners, spec: ServiceSpec, name: str) -> bool:
@@ -240,13 +281,18 @@ def _check_client(spec: ServiceSpec) -> None:
 
 def _check_mounts(spec: ServiceSpec, plan: BackupPlan) -> None:
     mounts = list_covered_mounts(spec, plan)
-    if not volume_labels.is_managed(spec.labels):
+    written = [mount for mount in spec.task_template.container.mounts if not mount.read_only]
+    bound = [mount for mount in written if folder_plans.read_bound_path(mount)]
+    if plan.command and not volume_labels.is_managed(spec.labels):
         label = f"{volume_labels.LABEL}={volume_labels.MANAGED}"
-        raise ValueError(f"only managed volumes are backed up; add the label {label}")
-    if missing := sorted(set(plan.targets) - {mount.target for mount in mounts}):
-        raise ValueError(f"label {backup_labels.VOLUMES}: the service mounts no managed volume at {missing[0]}")
-    if not mounts:
-        raise ValueError("the service has no named volume to back up")
+        raise ValueError(f"only a managed volume gets the output of {backup_labels.COMMAND}; add the label {label}")
+    if missing := sorted(set(plan.paths) - {mount.target for mount in bound}):
+        raise ValueError(f"label {backup_labels.PATHS}: the service mounts no writable host path at {missing[0]}")
+    volumes = mounts if plan.command else [*mounts, *(mount for mount in bound if mount.type == "volume")]
+    if missing := sorted(set(plan.targets) - {mount.target for mount in volumes}):
+        raise ValueError(f"label {backup_labels.VOLUMES}: the service mounts no local volume at {missing[0]}")
+    if not volumes and (plan.command or not plan.paths):
+        raise ValueError(f"the service has no named volume to back up; for a host path, see {backup_labels.PATHS}")
     if plan.command and len(mounts) > 1:
         raise ValueError(
             f"the output of {backup_labels.COMMAND} is the backup of one volume, "

@@ -2,21 +2,25 @@
 
 from __future__ import annotations
 
+import re
 import zlib
 from collections.abc import Mapping
+from functools import cached_property
 
 from msgspec.structs import replace
 
 from swarm_agent.model.backup import backup_labels
 from swarm_agent.model.backup.backups import CLUSTER, BackupPlan, BackupState
 from swarm_agent.model.backup.default_backups import ZONE_DEFAULT, DefaultBackups
-from swarm_agent.model.objects import Secret
+from swarm_agent.model.objects import Secret, Service
+from swarm_agent.model.service.runs import stack_in
 from swarm_agent.model.specs import ServiceSpec
 from swarm_agent.model.volume.volumes import Volume
 from swarm_agent.store.view import Reader
 from swarm_client.rules.keep_rules import is_lowered
 
 FIRST_HOUR, NIGHT_MINUTES = 1, 4 * 60
+_DAILY = re.compile(r"(CRON_TZ=\S+\s+)?(\d+\s+\d+(\s+\*){3}|@daily|@midnight)")
 
 
 def find_setting(view: Reader) -> DefaultBackups | None:
@@ -41,6 +45,43 @@ def complete_labels(setting: DefaultBackups, labels: Mapping[str, str], name: st
         backup_labels.KEEP: setting.keep,
     }
     return defaults | dict(labels)
+
+
+class Defaults:
+    """The default plans for one state of the store. `setting` is None while default backups are off."""
+
+    def __init__(self, view: Reader, setting: DefaultBackups | None) -> None:
+        self._view, self._setting = view, setting
+
+    @cached_property
+    def _daily_schedules(self) -> dict[str, str]:
+        """A daily schedule that the labels of each stack have."""
+        found: dict[str, str] = {}
+        for service in sorted(self._view.all(Service), key=lambda it: it.spec.name):
+            schedule = service.spec.labels.get(backup_labels.SCHEDULE, "").strip()
+            if _DAILY.fullmatch(schedule):
+                found.setdefault(stack_in(service.spec.labels), schedule)
+        return found
+
+    def _choose_schedule(self, setting: DefaultBackups, service: Service, slot: int) -> str:
+        """All volumes of a stack get the same time, so that one backup saves them all."""
+        if stack := stack_in(service.spec.labels):
+            return self._daily_schedules.get(stack) or make_schedule(setting, stack)
+        return make_schedule(setting, f"{service.spec.name}.{slot}")
+
+    def make_plan(self, service: Service, labels: Mapping[str, str], slot: int = 1) -> BackupPlan | None:
+        """Return the default plan of a service with these labels; None if they ask for none."""
+        if self._setting is None or backup_labels.names_repository(labels) or backup_labels.declines_default(labels):
+            return None
+        timed = {backup_labels.SCHEDULE: self._choose_schedule(self._setting, service, slot)} | dict(labels)
+        return backup_labels.plan_of(complete_labels(self._setting, timed, ""))
+
+    def add_schedule(self, plan: BackupPlan, service: Service) -> BackupPlan:
+        """Return the plan of a service with its own repository. That label alone does not end its nightly backups."""
+        labels = service.spec.labels
+        if self._setting is None or backup_labels.SCHEDULE in labels or backup_labels.declines_default(labels):
+            return plan
+        return replace(plan, schedule=self._choose_schedule(self._setting, service, 1))
 
 
 def find_state(view: Reader, name: str) -> BackupState | None:

@@ -53,6 +53,7 @@ def start(tx: Tx, volume: Volume, rng: random.Random, wanted: Node | None = None
     plan = schedule.plan_of(tx, use)
     service = tx.get(Service, use.service_id) if use is not None else None
     note = "" if snapshot.dump else _why_no_start(service, plan)
+    note = "it is no managed volume" if backups.folder is not None else note
     starts = not snapshot.dump and not note
     chosen = _backups_of(tx, use.together if use is not None and starts else (volume.name,))
     slot = _slot(tx, volume, service)
@@ -193,6 +194,8 @@ def end(
         return
     tx.update(replace(state, run=None))
     outcome = replace(outcome, run=run.id, ended_at=tx.now, hostname=run.hostname, setup=run.setup)
+    if (service := tx.get(Service, run.service_id)) is not None:
+        outcome = replace(outcome, service=service.spec.name)
     for source in run.sources:
         own = replace(outcome, snapshot=source.snapshot, restore_seconds=(seconds or {}).get(source.volume_id, 0.0))
         if culprit not in ("", source.volume_id):

@@ -78,8 +78,8 @@ def _check_step(stack: str, step: StepSpec) -> None:
     kinds = _PAYLOADS.get(step.action)
     if kinds and (step.kind not in kinds or getattr(step, step.kind) is None):
         raise BadRequest(f"the step {step.action} needs the spec of a {' or '.join(kinds)}")
-    if (step.action is StepAction.RESTORE) != (step.restore is not None):
-        raise BadRequest("the step restore needs its request, and no other step takes one")
+    if (step.action is StepAction.DOWNLOAD) != bool(step.restores):
+        raise BadRequest("the step download needs its requests, and no other step takes any")
     if step.action is StepAction.REMOVE and step.kind not in ("service", "network", "secret", "config"):
         raise BadRequest(f"a release cannot remove a {step.kind or 'thing without a kind'}")
     is_service = step.action in (StepAction.STOP, StepAction.DECLARE, StepAction.FOLLOW)

@@ -14,7 +14,7 @@ from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
 
 from . import errands, records, watching
-from .look import Look, NextMove, Write, go_on, with_notice
+from .look import Look, NextMove, StepFailed, Write, go_on, skip, with_notice
 
 
 def close(look: Look) -> NextMove:
@@ -24,11 +24,11 @@ def close(look: Look) -> NextMove:
     if stored := next((it for it in removals if it.mark is not Mark.DONE), None):
         try:
             errand = errands.advance(look, stored)
-        except errands.StepFailed as failure:
+        except StepFailed as failure:
             if release.purpose is Purpose.REMOVE:
                 failed = replace(release, cause=str(failure), ending=Ending(reason=str(failure)), removes=False)
                 return go_on(failed, ReleasePhase.CLOSING)
-            errand = errands.skip(stored, f"{stored.step.kind} {stored.step.name} stays: {failure}")
+            errand = skip(stored, f"{stored.step.kind} {stored.step.name} stays: {failure}")
         look.memory.excused = errands.list_waits(look, stored)
         return NextMove(
             steps={stored.id: errand.write} if errand.write else {}, news=with_notice(release, errand.notice)

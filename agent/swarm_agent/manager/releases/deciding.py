@@ -15,7 +15,6 @@ import msgspec
 from msgspec.structs import replace
 
 from swarm_agent.manager import history
-from swarm_agent.manager.volumes import records as volume_records
 from swarm_agent.model.objects import CheckState
 from swarm_agent.model.stack.deployments import Aftermath, DeploymentResult, Ending
 from swarm_agent.model.stack.releases import (
@@ -33,7 +32,7 @@ from swarm_client.api.errors import ClientError
 from swarm_client.api.parts import image_of
 from swarm_client.deploy.changes import Plan
 from swarm_client.deploy.data import merges
-from swarm_client.deploy.data.backup_plans import advise_data_restore, advise_rollback_with_data
+from swarm_client.deploy.data.ways_back import advise_data_restore, advise_rollback_with_data
 from swarm_client.deploy.progress import FAILED, RETURNED
 from swarm_client.deploy.rollout.running_jobs import UNENDED, list_running_jobs
 from swarm_client.deploy.rollout.steps import list_steps
@@ -86,6 +85,8 @@ def _is_better(forward: Attempt, back: Attempt) -> bool:
 def decide(look: Look) -> NextMove:
     """Return the release's next attempt, or its end."""
     release, attempt = look.release, look.attempt
+    if release.purpose is Purpose.RESTORE and release.attempts[0].cause:
+        return _end_failed_restore(look)
     if release.purpose not in (Purpose.DEPLOY, Purpose.ROLLBACK):
         return _end_plain_release(look)
     if attempt.direction is Direction.FORWARD and attempt.cause and attempt.site is None and release.has_site:
@@ -141,6 +142,39 @@ def _end_plain_release(look: Look) -> NextMove:
     release = replace(release, cause=attempt.cause, quotes=quotes, report=attempt.versions)
     ending = Ending(whole=is_whole, failed_images=release.terms.failed_images)
     return _close(release, ending, removes=release.purpose is Purpose.STACK_FILE)
+
+
+def _end_failed_restore(look: Look) -> NextMove:
+    """Start the stopped services again if their data has not changed."""
+    release, steps = look.release, look.submitted
+    stops = [it for it in steps if it.step.action is StepAction.STOP and it.mark is not Mark.WAITING]
+    if records.is_rewritten(steps):
+        release = replace(release, attempts=[replace(look.attempt, versions=_describe_restored_data(look))])
+        return _end_plain_release(dataclasses.replace(look, release=release))
+    if stops and not release.batch:
+        starts = [StepSpec(StepAction.DECLARE, "service", it.step.name, service=it.former_spec) for it in stops]
+        store = partial(records.put_step, release=release, batch=1)
+        writes = [partial(store, position=position, step=step) for position, step in enumerate(starts)]
+        attempt = Attempt(direction=Direction.FORWARD, batch=1, restores_former=True)
+        release = with_notice(release, "The restore has failed, so the services start again on their present data.")
+        release = replace(release, batch=1, attempts=[*release.attempts, attempt])
+        return NextMove(
+            preparations=writes, transition=partial(records.begin_batch, release=release, length=len(starts))
+        )
+    late = [f"not all services run again: {look.attempt.cause}"] if release.batch and look.attempt.cause else []
+    report = ["No volume was changed.", *late]
+    return _close(
+        replace(release, cause=release.attempts[0].cause, report=report, is_undone=not late), Ending(), removes=False
+    )
+
+
+def _describe_restored_data(look: Look) -> list[str]:
+    """Say what a failed release has done to the data; nothing if it has restored none."""
+    if not records.is_rewritten(look.submitted):
+        return []
+    if all(it.mark is Mark.DONE for it in look.submitted if it.step.action is StepAction.RESTORE):
+        return ["The volumes have their backups' data. Later writes are only in the set-aside copies."]
+    return ["The services stay stopped, because not all hosts have put the backup in place. Repeat the command."]
 
 
 class _Judge:
@@ -317,21 +351,11 @@ class _Judge:
         """Whether the rollback restores the last good deployment, after others have failed."""
         return self._look.entry.restores == self._last_success.number < self._release.number - 1
 
-    def _has_restored_data(self) -> bool:
-        for step in (it.step for it in self._look.submitted):
-            restore = step.restore
-            generations = {step.name: restore.replace_generation, **restore.partner_generations} if restore else {}
-            for name, generation in generations.items():
-                volume = volume_records.by_name(self._look.view, name)
-                if volume is not None and volume.generation != generation:
-                    return True
-        return False
-
     def _may_undo_rollback(self) -> bool:
         """A user who names a deployment wants that version, even if the site fails. Nobody wants half of it."""
         first, changes = self._first, [it for it in self._look.submitted if it.step.service is not None]
         if (
-            self._has_restored_data()
+            records.is_rewritten(self._look.submitted)
             or list_running_jobs(self._state)
             or all(it.mark is Mark.WAITING for it in changes)
         ):
@@ -375,16 +399,11 @@ class _Judge:
     def _end_failed_rollback(self) -> NextMove:
         last, advice = self._last, [*self._advise_forward(), *self._advise_data()]
         failed_images = [] if self._release.terms.may_undo else self._release.terms.failed_images
-        restores = [it for it in self._look.submitted if it.step.action is StepAction.RESTORE]
-        if left := [it.step.name for it in restores if it.mark is not Mark.DONE and self._has_restored_data()]:
-            command = f"swarm rollback -p {self._state.stack} {self._look.entry.restores} --with-data"
-            fact = f"The services stay stopped, because some volumes are restored, but not {', '.join(left)}"
-            advice = [f"{fact}. Run `{command}` again."]
-        elif restores and self._has_restored_data():
-            advice.append("The volumes have their backups' data. Later writes are only in the set-aside copies.")
+        advice += _describe_restored_data(self._look)
         if last.cause:
-            is_untouched = all(it.mark is Mark.WAITING for it in self._look.submitted)
-            is_whole = is_untouched and history.was_whole(self._look.view, self._look.entry)
+            is_whole = records.is_untouched(self._look.submitted) and history.was_whole(
+                self._look.view, self._look.entry
+            )
             return self._fail(
                 [*last.versions, *advice], Ending(whole=is_whole, failed_images=failed_images), cause=last.cause
             )

@@ -10,13 +10,14 @@ from typing import TYPE_CHECKING, Any
 
 from msgspec.structs import replace
 
+from swarm_agent.access import writes
 from swarm_agent.manager import history
 from swarm_agent.manager.ends.records import read_own_records
 from swarm_agent.manager.feeds import HostReports
 from swarm_agent.model.errors import ClusterError
 from swarm_agent.model.service.ends import HOST_FAILURES
 from swarm_agent.model.stack.deployments import Deployment
-from swarm_agent.model.stack.releases import Attempt, Purpose, Release, ReleasePhase, ReleaseStep
+from swarm_agent.model.stack.releases import Attempt, Mark, Purpose, Release, ReleasePhase, ReleaseStep
 from swarm_agent.model.stack.site_checks import SitePhase, SiteQuestion, SiteResult
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
@@ -124,6 +125,33 @@ class NextMove:
     preparations: Sequence[Write] = ()  # have no effect without the transition, and may be repeated
     transition: Write | None = None  # to another phase
     news: Release | None = None  # the release with its present progress
+
+
+class StepFailed(Exception):
+    """The text is the cause of the release's failure."""
+
+
+@dataclass(frozen=True)
+class Errand:
+    """What an unfinished step needs now. `text` says what it waits for, and `notice` is for a wait that takes long."""
+
+    write: Write | None = None
+    text: str = ""
+    notice: str = ""
+
+
+def skip(stored: ReleaseStep, warning: str) -> Errand:
+    return Errand(partial(store_mark, stored=replace(stored, mark=Mark.DONE, warning=warning)))
+
+
+def store_mark(tx: Tx, stored: ReleaseStep) -> None:
+    tx.update(stored)
+
+
+def act(tx: Tx, look: Look, change: Any) -> Any:
+    """Make a change with the submitter's rights."""
+    grant = None if look.attempt.restores_former else look.release.grant
+    return change(tx) if grant is None else writes.transact(grant, tx, change)
 
 
 def go_on(release: Release, phase: ReleasePhase) -> NextMove:

@@ -56,6 +56,18 @@ def is_rewritten(steps: Iterable[ReleaseStep]) -> bool:
     return any(it.step.action is StepAction.RESTORE and it.mark is not Mark.WAITING for it in steps)
 
 
+def has_changed(stored: ReleaseStep) -> bool:
+    """Return whether a step has done what the plan has shown. Other steps than a backup warn if they were skipped."""
+    if stored.step.action is StepAction.BACK_UP:
+        return stored.mark is Mark.DONE
+    return stored.mark is not Mark.WAITING and not stored.warning
+
+
+def is_untouched(steps: Iterable[ReleaseStep]) -> bool:
+    """Return whether the stack is as it was. A download changes nothing."""
+    return all(it.mark is Mark.WAITING or it.step.action is StepAction.DOWNLOAD for it in steps)
+
+
 def put_step(tx: Tx, release: Release, batch: int, position: int, step: StepSpec) -> None:
     """Store a step, with what its service is like now. It replaces a step that an earlier leader has planned."""
     stored = ReleaseStep(
@@ -79,8 +91,7 @@ def put_step(tx: Tx, release: Release, batch: int, position: int, step: StepSpec
 def save(tx: Tx, release: Release) -> Release:
     """Store a release, with what its steps have done. Raises OutOfSequence if it has changed since it was read."""
     steps = tx.find(ReleaseStep, release_id=release.id)
-    submitted = (it for it in steps if it.batch == 0 and it.mark is not Mark.WAITING and not it.warning)
-    done = sorted(it.position for it in submitted if it.step.action is not StepAction.BACK_UP or it.mark is Mark.DONE)
+    done = sorted(it.position for it in steps if it.batch == 0 and has_changed(it))
     warnings = list(dict.fromkeys([*release.warnings, *(it.warning for it in steps if it.warning)]))
     has_backups = any(it.step.action is StepAction.BACK_UP for it in steps)
     return tx.update(replace(release, done=done, warnings=warnings, has_backups=has_backups))
@@ -117,13 +128,13 @@ def cut_watch_short(tx: Tx, release: Release, user: str) -> None:
 def abort(tx: Tx, release: Release, cause: str, result: ReleaseResult = ReleaseResult.FAILED) -> None:
     """End an open release where it is."""
     entry = read_entry(tx, release)
-    is_untouched = all(it.mark is Mark.WAITING for it in tx.find(ReleaseStep, release_id=release.id))
+    is_as_before = is_untouched(tx.find(ReleaseStep, release_id=release.id))
     if entry.id and entry.result is DeploymentResult.RUNNING:
-        is_whole = is_untouched and history.was_whole(tx, entry)
-        ended = DeploymentResult.FAILED if is_untouched else DeploymentResult.INTERRUPTED
-        ending = Ending(result=ended, whole=is_whole, undone=is_untouched, reason=to_one_line(cause, LONGEST_REASON))
+        is_whole = is_as_before and history.was_whole(tx, entry)
+        ended = DeploymentResult.FAILED if is_as_before else DeploymentResult.INTERRUPTED
+        ending = Ending(result=ended, whole=is_whole, undone=is_as_before, reason=to_one_line(cause, LONGEST_REASON))
         history.finish(tx, entry.id, ending)
-    end(tx, replace(release, result=result, cause=cause, is_undone=is_untouched))
+    end(tx, replace(release, result=result, cause=cause, is_undone=is_as_before))
 
 
 def cancel(tx: Tx, id_: str, request: Cancellation) -> Release:
@@ -133,7 +144,7 @@ def cancel(tx: Tx, id_: str, request: Cancellation) -> Release:
         abort(tx, release, f"{user} has stopped the release where it was")
     elif release.is_open:
         if is_rewritten(list_steps(tx, release, 0)):
-            cause = f"the rollback of {release.stack} has begun to restore data, which only the old version fits"
+            cause = f"the data of {release.stack} is being replaced by a backup, and its services must start on that"
             raise Conflict(cause, remedy="wait for its end")
         tx.update(replace(release, cancelled_by=user))
     return find(tx, id_)

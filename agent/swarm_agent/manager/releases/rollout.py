@@ -1,6 +1,6 @@
 """The phase "changing": takes each step once its dependencies allow it, and follows the services until all are ready.
 
-The order is: objects, stops and restores, services with their backups, and the services that the stack gives up.
+The order is: objects; downloads, stops and restores; services with their backups; the services that the stack drops.
 """
 
 from __future__ import annotations
@@ -32,8 +32,7 @@ from swarm_client.resources.rollout import Stability
 from swarm_client.rules.remedies import advise_commands
 
 from . import errands, failures, readiness
-from .errands import StepFailed
-from .look import Look, NextMove, Write, go_on, with_attempt, with_notice
+from .look import Look, NextMove, StepFailed, Write, go_on, with_attempt, with_notice
 from .readiness import Convergence, Readiness
 from .sight import Sight, to_json
 
@@ -45,6 +44,7 @@ STOP_GRACE = 10.0  # seconds; the engine's default
 
 SITE_STATES = {"checking": WORKING, "passed": READY, "failed": FAILED}
 _OBJECTS = (StepAction.CREATE, StepAction.RELABEL, StepAction.REVIVE, StepAction.ADOPT)
+_FIRST = (StepAction.DOWNLOAD, StepAction.STOP, StepAction.RESTORE)
 
 
 class ServiceFailed(StepFailed):
@@ -115,9 +115,9 @@ class Rollout:
         if self._look.cancellation:
             return self._cancel()
         objects = self._list_undone(*_OBJECTS)
-        for stored in objects or self._list_undone(StepAction.STOP, StepAction.RESTORE)[:1]:
+        for stored in objects or self._list_undone(*_FIRST)[:1]:
             self._take_step(stored)
-        if objects or self._list_undone(StepAction.STOP, StepAction.RESTORE):
+        if objects or self._list_undone(*_FIRST):
             return self._continue(is_shown=False)
         self._observe_services()
         unready = self._judge_services()

@@ -33,8 +33,8 @@ from swarm_agent.model.stack.watches import ReleaseWatch, WatchedService
 from swarm_agent.model.times import SECOND, seconds_between
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
-from swarm_client.deploy.data.backup_plans import advise_rollback_with_data
 from swarm_client.deploy.data.conversions import collect_data
+from swarm_client.deploy.data.ways_back import advise_rollback_with_data
 from swarm_client.deploy.graphs import collect_reachable
 from swarm_client.deploy.plan.staying import describe_staying, find_staying
 from swarm_client.deploy.rollback import find_newer_jobs

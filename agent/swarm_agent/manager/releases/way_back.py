@@ -24,7 +24,7 @@ from swarm_client.deploy.changes import NOT_APPLIED, Plan, Remove, Repeat, descr
 from swarm_client.deploy.checks.databases import DATABASE
 from swarm_client.deploy.checks.variables import review_rollback
 from swarm_client.deploy.data import writes
-from swarm_client.deploy.data.backup_plans import advise_data_restore, advise_rollback_with_data
+from swarm_client.deploy.data.ways_back import advise_data_restore, advise_rollback_with_data
 from swarm_client.deploy.deployed import collect_specs, plan_restart
 from swarm_client.deploy.graphs import collect_reachable, parse_dependencies
 from swarm_client.deploy.kept import as_deployed

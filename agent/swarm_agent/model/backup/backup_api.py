@@ -27,6 +27,9 @@ BUSY = "busy"
 STARTING = "starting"
 """The kind of the refusal while the task for a backup command is starting. Clients may wait and try again."""
 
+INTERRUPTED = "the backup was interrupted"
+"""Begins the error of a backup on several hosts that another try may complete."""
+
 START_WITHIN = 15 * 60.0
 """Seconds that a backup or a command waits for a task to become healthy."""
 
@@ -137,6 +140,7 @@ class Recovery(Object, frozen=True):
     intact: bool = False  # the node has the data itself, so adopt it; `problem` stops the clients of earlier releases
     warnings: list[str] = []
     partners: list[str] = []  # the volumes that are saved together with it
+    lost_mates: list[str] = []  # the other lost volumes of its project; refresh their lists too
     mix: str = ""  # why they cannot get data of one instant; a `problem` too. The query allow_mix=1 accepts that.
     note: str = ""  # why `snapshot` is not its newest backup
     missing_images: list[str] = []  # one sentence each; the data can come back, but its service cannot start

@@ -3,10 +3,11 @@
     swarm.backup.repository   cluster, s3:https://HOST/BUCKET[/PATH], sftp://USER@HOST[:PORT]/PATH or /FOLDER
     swarm.backup.password     the name of the secret with restic's password
     swarm.backup.keys         the name of the secret with the keys for S3 or SFTP
-    swarm.backup.schedule     a cron expression (cron.py); without it, backups run only on demand
+    swarm.backup.schedule     a cron expression (cron.py); without it, that of the default backups; or "off"
     swarm.backup.keep         "7", or "last=3,daily=7,weekly=4"; the default keeps all
     swarm.backup.command      a shell command that runs in the task; its output is stored instead of the files
     swarm.backup.volumes      the mount targets to back up; the default is all managed volumes
+    swarm.backup.paths        the mount targets of host paths that are backed up too
     swarm.backup.max_pause    how long the containers may pause
     swarm.backup.before       services of the project; a deployment makes a backup before it changes one of them
     swarm.backup.default      "false": the service's volumes get no default backups
@@ -42,6 +43,7 @@ SCHEDULE = "swarm.backup.schedule"
 KEEP = "swarm.backup.keep"
 COMMAND = "swarm.backup.command"
 VOLUMES = "swarm.backup.volumes"
+PATHS = "swarm.backup.paths"
 MAX_PAUSE = "swarm.backup.max_pause"
 BEFORE = "swarm.backup.before"  # the client that deploys acts on it, so it is no part of the plan
 DEFAULT = "swarm.backup.default"
@@ -74,6 +76,8 @@ def read_repository(text: str) -> str:
 
 
 def _schedule(text: str) -> str:
+    if text.strip().lower() in ("off", "false"):  # YAML 1.1 reads a bare off as false
+        return ""
     Schedule.parse(text)
     return text.strip()
 
@@ -118,6 +122,7 @@ FIELDS: dict[str, tuple[str, Callable[[str], Any]]] = {
     KEEP: ("keep", read_keep),
     COMMAND: ("command", _text),
     VOLUMES: ("targets", _targets),
+    PATHS: ("paths", _targets),
     MAX_PAUSE: ("max_pause", _pause),
 }
 

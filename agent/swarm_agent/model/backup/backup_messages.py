@@ -7,7 +7,7 @@ import msgspec
 from swarm_agent.model.message import SessionMessage
 from swarm_agent.model.transfers import Source
 
-from .backups import BackupPlan, Job, RepositoryCopy, Snapshot
+from .backups import BackupPlan, Gate, HostFolder, Job, JointPause, RepositoryCopy, Snapshot
 
 
 class Access(msgspec.Struct, frozen=True):
@@ -61,6 +61,7 @@ class Part(msgspec.Struct, frozen=True, kw_only=True):
     spared: list[str] = []  # the jobs whose backups stay, and take no place of the plan's `keep`
     held: list[str] = []  # the jobs whose backups stay, because some place has no newer complete set
     offsite: OffsiteOrder | None = None
+    folder: HostFolder | None = None
 
 
 class JobOrder(msgspec.Struct, frozen=True, kw_only=True):
@@ -68,13 +69,15 @@ class JobOrder(msgspec.Struct, frozen=True, kw_only=True):
 
     id: str
     parts: list[Part] = []
+    joint_pause: JointPause | None = None
 
 
 class BackupOrders(SessionMessage, frozen=True, tag="backup-orders"):
-    """All jobs of a host. It ends the others and deletes their folders."""
+    """All jobs of a host. It ends the others and deletes their folders, and the working copies of other volumes."""
 
     orders: list[JobOrder] = []
     grants: list[RepositoryGrant] = []
+    volume_ids: list[str] = []  # of the host's volumes with backups
 
 
 class PartResult(msgspec.Struct, frozen=True, kw_only=True):
@@ -89,6 +92,7 @@ class PartResult(msgspec.Struct, frozen=True, kw_only=True):
     keeper: str = ""  # the node that took the second copy
     copy_error: str = ""  # why other nodes did not
     foreign_at: str = ""  # see OffsiteCopy
+    is_installed: bool = False  # it is the result of putting a restored folder in place, and not of its download
 
 
 class JobProgress(msgspec.Struct, frozen=True, kw_only=True):
@@ -97,6 +101,8 @@ class JobProgress(msgspec.Struct, frozen=True, kw_only=True):
     id: str
     step: str = ""
     results: list[PartResult] = []
+    ticket: str = ""  # see JointPause
+    gate: Gate = Gate.NONE
 
 
 class BackupReport(SessionMessage, frozen=True, tag="backup-report"):

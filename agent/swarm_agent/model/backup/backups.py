@@ -6,6 +6,7 @@ All work is a `Job`: the leader stores it, sends it to one host until that host 
 from __future__ import annotations
 
 import enum
+import hashlib
 from collections.abc import Iterable
 from typing import ClassVar
 
@@ -26,6 +27,9 @@ CLUSTER = "cluster"
 STATE = "_state"
 """The id and the name under which the cluster's own state is backed up. No volume can have that name."""
 
+REPLACED = "replaced-folders"
+"""Where a host keeps the files that the restore of a `HostFolder` has replaced, beside its managed volumes."""
+
 STATE_SCHEDULE, STATE_KEEP = "@hourly", "last=24,daily=7"
 """The defaults of state backups."""
 
@@ -40,6 +44,7 @@ class BackupPlan(Object, frozen=True):
     keep: dict[str, int] = {}  # by period; empty keeps all
     command: str = ""
     targets: list[str] = []
+    paths: list[str] = []
     max_pause: int = MAX_PAUSE_DEFAULT  # nanoseconds
     has_default_keep: bool = False  # `keep` follows the setting of default backups.
 
@@ -69,6 +74,9 @@ class Snapshot(Object, frozen=True):
     offsite: bool = False  # it is in the off-site copy, with another id than at its source.
     repository: str = ""  # the former repository that has it; "" is the present one.
     cause: BackupCause = BackupCause.UNKNOWN
+    members: str = ""  # of a project's backup: `mark_member` of each of its volumes, joined
+    deployment: int = 0  # the stack's deployment that ran
+    before: int = 0  # the deployment that has waited for it
 
     @property
     def is_from_elsewhere(self) -> bool:
@@ -86,12 +94,21 @@ class Snapshot(Object, frozen=True):
         return self.number, self.time
 
 
+MARK = 6  # characters
+
+
+def mark_member(name: str) -> str:
+    """Return what stands for a volume in `Snapshot.members`. So the repositories alone show whether a set is whole."""
+    return hashlib.sha256(name.encode()).hexdigest()[:MARK]
+
+
 def newest_first(snapshots: Iterable[Snapshot]) -> list[Snapshot]:
     return sorted(snapshots, key=lambda snapshot: snapshot.order, reverse=True)
 
 
 class JobAction(enum.StrEnum):
     BACKUP = "backup"
+    PREPARE = "prepare"  # updates the host's working copy, so that a coming backup has little left to copy
     LIST = "list"
     RESTORE = "restore"
     COPY = "copy"  # gives a repository in the cluster its two copies again; any other job replaces it
@@ -99,7 +116,7 @@ class JobAction(enum.StrEnum):
 
 
 class Job(Object, frozen=True):
-    """Work on one host. The volumes of one task share a backup job, so that they are saved at the same instant."""
+    """Work on one host. The volumes that are saved at one instant have backup jobs with the same id."""
 
     id: str = always(str)
     action: JobAction = always(lambda: JobAction.BACKUP)
@@ -118,9 +135,14 @@ class Job(Object, frozen=True):
     recovery: bool = False  # a restore because the owner or its data is lost
     repository: str = ""  # see Snapshot.repository
     committed: bool = False  # the restored data is the volume's new generation, and the host installs it
-    # For a restore of several volumes together (manager/backups/set_restores.py).
+    # For a restore of several volumes together (manager/backups/set_restores.py), or a backup on several hosts.
     partner_jobs: dict[str, str] = {}  # by volume id
     is_downloaded: bool = False
+    release: str = ""  # the id of the release that commits this restore
+    # For a project's backup; see Snapshot.
+    members: str = ""
+    deployment: int = 0
+    before: int = 0
     for_preview: bool = False  # a restore that fills a preview.
     # For a repository in the cluster. These nodes admit the job's host to it.
     holders: list[str] = []  # the other nodes that have a copy
@@ -131,6 +153,45 @@ class Job(Object, frozen=True):
     def gives_way(self) -> bool:
         """Whether a job for the volume's own stack replaces this one."""
         return self.action is JobAction.COPY or (self.for_preview and not self.committed)
+
+
+class Gate(enum.IntEnum):
+    """The points of a backup on several hosts. No host goes past one until all have reached it."""
+
+    NONE = 0
+    COPIED = 1
+    CAUGHT_UP = 2
+    PAUSED = 3
+    CAPTURED = 4
+
+
+class JointPause(Stored, frozen=True):
+    """How far the hosts of the backup job with this id have come (docs/design/backups.md)."""
+
+    KIND: ClassVar[str] = "joint pause"
+
+    tickets: list[str] = []  # one for each host's attempt
+    gate: Gate = Gate.NONE
+    instant: str = ""  # at which all containers were paused
+
+
+class HostFolder(Object, frozen=True):
+    """Data with backups that is no managed volume: a plain volume or a path on one host."""
+
+    name: str = always(str)  # of its repository
+    stack: str = ""
+    volume: str = ""  # the engine's name for it
+    path: str = ""
+    hostname: str = always(str)
+    node_id: str = always(str)  # it stays when the host is replaced, until the new one has got the data
+
+    @property
+    def id(self) -> str:
+        return identify_folder(self.name)
+
+
+def identify_folder(name: str) -> str:
+    return hashlib.sha256(name.encode()).hexdigest()[:24]
 
 
 class JobOutcome(Object, frozen=True):
@@ -257,8 +318,8 @@ class OffsiteCopy(Object, frozen=True):
 
 
 class BackupState(Stored, frozen=True):
-    """The backups of one volume, whose id it shares, or of `STATE`. It outlives the service, so that the data can be
-    restored. Index: "node_id" (of the job)."""
+    """The backups of one volume, whose id it shares, of its `folder`, or of `STATE`. It outlives the service, so that
+    the data can be restored. Indexes: "node_id" (of the job), "folder" (its stack, after a slash)."""
 
     KIND: ClassVar[str] = "volume backup"
 
@@ -281,7 +342,11 @@ class BackupState(Stored, frozen=True):
     restored_from: str = ""  # the job of the backup that last replaced the volume's data; retention spares it
     former_keep: FormerKeep | None = None
     restored_generation: int = 0  # the one that `restored_from` became
-    saved_with: list[str] = []  # the ids of the other volumes of its last backup job
+    saved_with: list[str] = []  # the ids of the other volumes of its task in its last backup job
+    folder: HostFolder | None = None
+    alone_because: str = ""  # why its last scheduled backup was made without the rest of its project
+    recover_from: str = ""  # the job that another lost volume of its project was recovered from
+    recover_generation: int = 0  # the volume's at that time
     # See manager/backups/passwords.py.
     password_is_new: bool = False  # no job has begun to test it
     password_refused: bool = False

@@ -99,10 +99,18 @@ class ProofOutcome(Object, frozen=True):
     output: str = ""  # the last lines of the service or its check; they may hold the user's data
     repairs: list[str] = []  # a sentence for each copy whose damaged files were replaced
     setup: str = ""  # see ProofRun
+    service: str = ""  # the name of the service that it has started
 
     @property
     def text(self) -> str:
-        return ": ".join(filter(None, (MEANINGS[self.verdict], self.reason)))
+        meaning = MEANINGS[self.verdict]
+        if self.service and self.verdict is ProofVerdict.CHECKED:
+            meaning = f"the command succeeded in service {self.service} on the restored files"
+        elif self.service and self.verdict is ProofVerdict.FAILED:
+            meaning = f"the proof with service {self.service} failed"
+        elif self.service:
+            meaning = meaning.replace("the service", f"service {self.service}")
+        return ": ".join(filter(None, (meaning, self.reason)))
 
 
 class ProofState(Stored, frozen=True):

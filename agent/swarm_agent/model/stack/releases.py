@@ -34,6 +34,7 @@ class Purpose(enum.StrEnum):
     ROLLBACK = "rollback"
     STACK_FILE = "stack-file"  # Docker's meaning: no order, and each service rolls back by itself
     REMOVE = "remove"
+    RESTORE = "restore"  # of a backup; the services keep their version
     ADJUST = "adjust"  # a restart, or other numbers of replicas
 
 
@@ -62,9 +63,10 @@ class StepAction(enum.StrEnum):
     RELABEL = "relabel"
     REVIVE = "revive"
     ADOPT = "adopt"  # `target` is the host that has the volume's data
+    DOWNLOAD = "download"  # the hosts get the backups of `restores`, while the services still run
     STOP = "stop"  # gives a service no replicas, and waits for the end of its tasks
-    RESTORE = "restore"
-    BACK_UP = "back-up"  # `name` is the service whose `volumes` are saved
+    RESTORE = "restore"  # all downloads become their volumes' data at once
+    BACK_UP = "back-up"  # saves the project, which must include `volumes`; `name` is the service whose label asks
     DECLARE = "declare"  # creates or updates a service, and waits until it is ready
     FOLLOW = "follow"  # waits until an unchanged service is ready
     REMOVE = "remove"
@@ -82,7 +84,7 @@ class StepSpec(Object, frozen=True):
     network: NetworkCreateRequest | None = None
     secret: SecretSpec | None = None
     config: ConfigSpec | None = None
-    restore: VolumeRestoreRequest | None = None
+    restores: dict[str, VolumeRestoreRequest] = {}  # by volume
     rank: int = 0  # of a service: its place in the order of the starts
     needs: dict[str, str] = {}  # of a service: what it waits for, each with its condition
     must_end: bool = False  # a smoke test
@@ -91,7 +93,6 @@ class StepSpec(Object, frozen=True):
     before: list[str] = []  # of a backup or a removal: the services that wait for it
     volumes: list[str] = []
     repository: str = ""  # that the backup must use; "" for any
-    is_labelled: bool = False  # the label swarm.backup.before asks for the backup
     leaves_data: bool = False  # a successor of the removed service writes to the same data
     may_stay: bool = False  # the removed object stays if a service has come to use it
 
@@ -112,6 +113,7 @@ class ReleaseStep(Stored, frozen=True):
     step: StepSpec = always(lambda: StepSpec(StepAction.FOLLOW))
     mark: Mark = Mark.WAITING
     jobs: dict[str, str] = {}  # of a backup or a restore, by volume
+    tries: int = 0  # of a backup, that were interrupted
     warning: str = ""
     former_spec: ServiceSpec | None = None
     former_check: AnswerCheck | None = None

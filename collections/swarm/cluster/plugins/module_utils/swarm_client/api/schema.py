@@ -603,6 +603,10 @@ class Job(TypedDict, total=False):
     Committed: bool
     PartnerJobs: dict[str, str]
     IsDownloaded: bool
+    Release: str
+    Members: str
+    Deployment: int
+    Before: int
     ForPreview: bool
     Holders: list[str]
     Keepers: list[str]
@@ -1142,10 +1146,46 @@ class ProbeReply(TypedDict, total=False):
     LedTo: str
 
 
+class ProjectBackup(TypedDict, total=False):
+    ID: str
+    Time: str
+    Cause: str
+    Deployment: int
+    Before: int
+    Size: int
+    Volumes: dict[str, Snapshot]
+    Removed: int
+    Proven: dict[str, str]
+    Refuted: dict[str, str]
+    IsRestored: bool
+
+
+class ProjectBackups(TypedDict, total=False):
+    Stack: str
+    Backups: list[ProjectBackup]
+    Volumes: list[ProjectVolume]
+    Unprotected: list[UnprotectedData]
+
+
 class ProjectSource(TypedDict, total=False):
     Remote: str
     Roots: list[str]
     Path: str
+
+
+class ProjectVolume(TypedDict, total=False):
+    Name: str
+    Hostname: str
+    Generation: int
+    Source: str
+    IsFolder: bool
+    IsDump: bool
+    IsCovered: bool
+    IsUnread: bool
+    Schedule: str
+    LastTime: str
+    Problem: str
+    Step: str
 
 
 class ProofHealth(TypedDict, total=False):
@@ -1178,6 +1218,7 @@ class ProofOutcome(TypedDict, total=False):
     Output: str
     Repairs: list[str]
     Setup: str
+    Service: str
 
 
 class ProofRun(TypedDict, total=False):
@@ -1563,6 +1604,9 @@ class Snapshot(TypedDict, total=False):
     Offsite: bool
     Repository: str
     Cause: str
+    Members: str
+    Deployment: int
+    Before: int
 
 
 class SpreadOver(TypedDict, total=False):
@@ -1574,6 +1618,17 @@ class StartRecord(TypedDict, total=False):
     Addresses: list[str]
 
 
+class Started(TypedDict, total=False):
+    Job: str
+    Volumes: list[str]
+    Hostname: str
+    Snapshot: Snapshot
+    Generation: int
+    Warnings: list[str]
+    Partners: list[Started]
+    Mix: str
+
+
 class StepSpec(TypedDict, total=False):
     Action: str
     Kind: str
@@ -1583,7 +1638,7 @@ class StepSpec(TypedDict, total=False):
     Network: NetworkCreateRequest
     Secret: SecretSpec
     Config: ConfigSpec
-    Restore: VolumeRestoreRequest
+    Restores: dict[str, VolumeRestoreRequest]
     Rank: int
     Needs: dict[str, str]
     MustEnd: bool
@@ -1592,7 +1647,6 @@ class StepSpec(TypedDict, total=False):
     Before: list[str]
     Volumes: list[str]
     Repository: str
-    IsLabelled: bool
     LeavesData: bool
     MayStay: bool
 
@@ -1727,6 +1781,15 @@ class Ulimit(TypedDict, total=False):
     Name: str
     Hard: int
     Soft: int
+
+
+class UnprotectedData(TypedDict, total=False):
+    Stack: str
+    Service: str
+    Target: str
+    Source: str
+    Reason: str
+    Remedy: str
 
 
 class UpdateConfig(TypedDict, total=False):

@@ -113,15 +113,15 @@ class DeclareService:
 
 @dataclass(frozen=True)
 class BackUp:
-    """Backs up the volumes of the service `short` just before the first of the services in `before` changes.
+    """Backs up the project, with at least `volumes`, just before the first of the services in `before` changes.
 
-    `repository` is "" if that service gets its new labels only afterwards."""
+    `short` is the service whose label swarm.backup.before asks for that, or "". `repository` is "" unless that service
+    gets its new labels first."""
 
     short: str
     volumes: tuple[str, ...]
     before: tuple[str, ...]
     repository: str
-    is_labelled: bool = True  # the label swarm.backup.before asks for it, and not a new image
 
 
 @dataclass(frozen=True)

@@ -235,7 +235,7 @@ class Options:
     rebuild: bool = False
     pull_bases: bool = False
     min_age: int | None = None  # seconds; see image/updates.py
-    backs_up_images: bool = True  # a service with backups gets one before a new image
+    backs_up: bool = True  # the project gets a backup before a migration or a new image
     builder: str = ""  # LOCAL, a host, or "" for the manager
     builder_socket: str = ""  # leads to that host's agent
     local_platform: Callable[[], str] = str  # that of the engine of LOCAL; "" if it does not answer
@@ -279,7 +279,7 @@ def assemble_options(given: Mapping[str, Any], desired: Desired, origin: Origin,
         rebuild=pull or bool(given.get("build")),
         pull_bases=pull,
         min_age=min_age,
-        backs_up_images=not given.get("no_backup"),
+        backs_up=not given.get("no_backup"),
         wait=given.get("wait", True),
         timeout=given.get("wait_timeout", given["timeout"]),
         keep_task=given.get("keep_task", ()),

@@ -17,12 +17,14 @@ from ..api.schema import Cluster, NetworkResource, Node, ServiceSpec, TaskSpec
 from ..resources import history, networks, patch, repositories, tags, volumes
 from ..resources.image_copies import list_image_hosts
 from ..resources.patch import read
+from ..resources.project_backups import read_backups
 from ..resources.publications import list_publications
 from ..resources.registry_logins import LOGIN_LABEL
 from ..resources.service import Services
 from ..resources.service_values import image_name
 from ..resources.stack import KINDS, NAMESPACE
 from ..resources.survey import HostSurvey, survey_hosts
+from ..rules import levels
 from ..rules.subnets import DEFAULT_POOL
 from .changes import CreateNetwork, Plan
 from .checks.hosts_in_use import list_written_volumes
@@ -78,6 +80,8 @@ def read_state(access: Access, services: Services, built: BuiltImages, desired: 
         history=history.read_history(access.client, desired.name) if manager else [],
     )
     state = replace(state, former_stacks=_find_former_stacks(access.client, desired, state, options))
+    if (state.history or state.services) and state.level >= levels.RELEASE_OBJECTS and not desired.stack_file:
+        state = replace(state, saved_data=read_backups(access.client, desired.name)["Volumes"])
     with ThreadPoolExecutor(1) as pool:  # both wait for the hosts
         survey = pool.submit(_survey_hosts, access, desired, state)
         state = _add_images_and_data(access, services, desired, state, options)

@@ -24,6 +24,7 @@ from ..resources.stack_successors import is_in_the_way
 from ..rules.findings import Finding
 from ..rules.job_labels import CRON, keep_waiting
 from ..rules.remedies import Action
+from ..rules.stopped_specs import without_stop
 from . import progress
 from .changes import (
     INVALID,
@@ -40,9 +41,10 @@ from .changes import (
     describe_migrations,
 )
 from .checks.neighbours import check_restored_names
-from .data.backup_plans import BACKUPS, has_restored_data
+from .data.backup_plans import BACKUPS
 from .data.merges import format_order
 from .data.project_folders import ORDER, PATH, format_folder, parse_files_version, read_mount_labels
+from .data.ways_back import has_restored_data
 from .data.writes import list_writable_content
 from .deployed import drop_job_dependencies, is_one_shot, order_dependencies
 from .desired import Options
@@ -254,7 +256,7 @@ def _keep_data_mounts(spec: ServiceSpec, current: ServiceSpec, plan: Plan) -> bo
     mounted = {mount["Source"] for mount in _collect_data_mounts(spec).values()}
     common = [it for it in now.values() if it["Source"] in mounted]
     has_data = any(it["Type"] == "volume" or not it.get("ReadOnly") for it in common)
-    constraints = placement_of(current).get("Constraints")
+    constraints = placement_of(without_stop(current)).get("Constraints")
     if has_data and constraints != placement_of(spec).get("Constraints"):
         placement_of(spec).pop("Constraints", None)
         if constraints is not None:

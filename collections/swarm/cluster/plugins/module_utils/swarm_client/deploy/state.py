@@ -17,6 +17,7 @@ from ..api.schema import (
     NetworkResource,
     Node,
     Platform,
+    ProjectVolume,
     Service,
     ServiceSpec,
     Task,
@@ -116,6 +117,7 @@ class State:
     networks: dict[str, NetworkResource] = field(default_factory=dict)
     blobs: dict[str, dict[str, Blob]] = field(default_factory=lambda: {kind: {} for kind in KINDS})
     volumes: list[VolumeInfo] = field(default_factory=list)  # the managed ones
+    saved_data: list[ProjectVolume] = field(default_factory=list)  # the stack's volumes and folders with a repository
     volume_hosts: dict[str, list[Json]] = field(default_factory=dict)  # of external volumes and those with options
     volume_stacks: dict[str, str] = field(default_factory=dict)  # who has created the unmanaged ones with a fixed name
     unmanaged_data: frozenset[str] = frozenset()  # of the volumes that are backed up first: those that only hosts have

@@ -13,7 +13,7 @@ from ..api.client import Client
 from ..api.levels import require_release
 from ..api.polling import ignore
 from ..deploy.changes import Change, DeclareService, Plan
-from ..deploy.data.backup_plans import find_first_backups, has_restored_data
+from ..deploy.data.ways_back import has_restored_data, list_way_back
 from ..deploy.rollback import NO_DATA_CHANGES
 from ..deploy.rollout.following import Follower, plan_again_if_overtaken
 from ..resources import history
@@ -75,7 +75,7 @@ def _has_restored(entry: Entry, number: int | None, entries: Sequence[Entry]) ->
 
 def _has_data_of(client: Client, entries: list[Entry], number: int) -> bool:
     """Return whether the volumes have got the backups that were made after a deployment."""
-    names = find_first_backups(entries, number)
+    names = {backup["Volume"] for backup in list_way_back(entries, number)}
     volumes = [it for it in list_managed_volumes(client) if it["Name"] in names]
     return bool(volumes) and all(has_restored_data(entries, [it]) for it in volumes)
 

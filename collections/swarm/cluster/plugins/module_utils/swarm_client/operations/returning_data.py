@@ -1,99 +1,150 @@
-"""Takes volumes back to the data that a deployment has left: to each one's first backup after it."""
+"""Plans how a release gives a project the data of a backup: download it, stop the services, and replace all volumes.
+
+All services stop, also those without data. One that kept running could finish work whose first half is gone.
+"""
 
 from __future__ import annotations
 
 import time
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 
-from ..api.answers import Json
+from ..api import polling
 from ..api.errors import ClientError
-from ..api.parts import image_of, labels_of, spec_of
-from ..deploy.changes import Plan
-from ..deploy.data.backup_plans import advise_data_restore, find_first_backups, has_restored_data
-from ..deploy.deployed import is_one_shot
-from ..deploy.state import State
-from ..resources.backup_jobs import Jobs, RestorePlan
+from ..api.parts import labels_of
+from ..api.schema import DeploymentBackup, ProjectBackup, ProjectBackups, Started, StepSpec, VolumeRestoreRequest
+from ..deploy.changes import DeclareService
+from ..deploy.data.ways_back import (
+    advise_data_restore,
+    find_undone_release,
+    has_restored_data,
+    list_finished_backups,
+    list_way_back,
+)
+from ..deploy.deployed import collect_specs, is_one_shot, order_dependencies
+from ..deploy.rollout.steps import PlannedStep, describe_stop
+from ..deploy.scaling import read_replicas
+from ..deploy.state import State, list_mounts
+from ..resources import project_backups
+from ..resources.backup_jobs import ID, Jobs
 from ..resources.origins import Entry
 from ..rules.job_labels import CRON
-from ..rules.words import format_age, format_stamp, parse_stamp
-from . import volume_restore
+from ..rules.stopped_specs import make_stopped
+from ..rules.words import format_age, format_count, format_stamp
 
 
 @dataclass(frozen=True)
 class DataRestore:
-    """The restore of one volume, with those that were saved together with it."""
+    """The checked restore of a backup. `plans` has one entry for each volume, and `stops` are in their order."""
 
-    name: str
-    request: Json
-    plan: RestorePlan
+    project: ProjectBackups
+    backup: ProjectBackup
+    plans: list[Started]
+    stops: list[DeclareService]
 
     @property
     def volumes(self) -> list[str]:
-        return [self.name, *(partner.volumes[0] for partner in self.plan.partners)]
+        return list(self.backup["Volumes"])
+
+    def list_folder_users(self, state: State) -> set[str]:
+        """Return the services that mount a restored plain volume or path."""
+        sources = {it["Source"] for it in self.project["Volumes"] if it["IsFolder"] and it["Name"] in self.volumes}
+        mounts = {name: list_mounts(service["Spec"]) for name, service in state.services.items()}
+        return {name for name, own in mounts.items() if any(mount.get("Source") in sources for mount in own)}
+
+    def list_steps(self) -> list[PlannedStep]:
+        """Return the steps before the services start again."""
+        requests = {
+            plan["Volumes"][0]: VolumeRestoreRequest(
+                Snapshot=plan["Snapshot"]["ID"], ReplaceGeneration=plan.get("Generation", 0)
+            )
+            for plan in self.plans
+        }
+        download = StepSpec(Action="download", Kind="volume", Restores=requests)
+        return [(download, None), *map(describe_stop, self.stops), (StepSpec(Action="restore", Kind="volume"), None)]
+
+    def describe(self) -> Iterator[str]:
+        """Yield the lines that say which writes are discarded, and which data stays."""
+        backup, volumes = self.backup, self.project["Volumes"]
+        age = format_age(project_backups.measure_age(backup, time.time()))
+        yield f"These volumes go back to backup {backup['ID'][:ID]}: {', '.join(self.volumes)}."
+        yield f"That discards all that was written there since {format_stamp(backup['Time'])}, in the last {age}."
+        yield from (
+            f"Warning: {plan['Volumes'][0]}: {text}" for plan in self.plans for text in plan.get("Warnings", ())
+        )
+        restored = [volume for volume in volumes if volume["Name"] in backup["Volumes"]]
+        if not all(volume["IsFolder"] for volume in restored):
+            yield "The present data is set aside; `swarm volume inspect` shows where."
+        if folders := [f"{it['Source']} on {it['Hostname']}" for it in restored if it["IsFolder"]]:
+            yield f"The present files of {', '.join(folders)} are copied to swarm-volumes/replaced-folders."
+        staying = [volume["Name"] for volume in volumes if volume["IsCovered"] and volume not in restored]
+        staying += [data["Source"] for data in self.project["Unprotected"] if data["Source"]]
+        if staying:
+            yield f"Warning: the backup lacks {', '.join(dict.fromkeys(staying))}, so that data stays as it is now."
+        if backup["Removed"]:
+            yield f"Warning: the backup also had {format_count(backup['Removed'], 'volume')} removed since."
+        if self.stops:
+            yield f"These services stop until the data is back: {', '.join(sorted(it.short for it in self.stops))}."
 
 
-def plan_restores(jobs: Jobs, state: State, entry: Entry, number: int) -> list[DataRestore]:
-    """Return no restore if the last command has done just this. Raises ClientError if the data cannot return."""
-    backups = [backup for _entry, backup in find_first_backups(state.history, number).values()]
-    if not backups:
-        cause = f"no deployment after {number} has made a backup, so nothing was changed"
-        raise ClientError(cause, remedy="roll back without --with-data, or see `swarm volume backups`")
-    if any(backup["Snapshot"]["Dump"] for backup in backups):
-        advice = advise_data_restore(state.history, number, state.volumes)
-        raise ClientError("\n".join(["the cluster cannot load a dump, so nothing was changed", *advice]))
+def plan_restore(jobs: Jobs, state: State, project: ProjectBackups, backup: ProjectBackup) -> DataRestore:
+    """Let the leader check the restore. Raises ClientError."""
+    if dumps := [name for name, snapshot in backup["Volumes"].items() if snapshot["Dump"]]:
+        ids = {name: snapshot["ID"][:ID] for name, snapshot in backup["Volumes"].items()}
+        commands = [
+            f"`swarm volume {'dump' if name in dumps else 'restore'} {name} {id_}`" for name, id_ in ids.items()
+        ]
+        cause = f"the cluster cannot load the dump of {', '.join(dumps)}, so nothing was changed"
+        raise ClientError(cause, remedy=f"run {', '.join(commands)}, and load the dump with the database's own tool")
+    client, path = jobs.client, project_backups.make_path(state.stack, "restore")
+    plans: list[Started] = polling.retry_request(
+        lambda: client.post(path, {"Backup": backup["ID"]}), lambda error: error.transient, client.retry_seconds
+    )
+    return DataRestore(project, backup, plans, _plan_stops(state))
+
+
+def _plan_stops(state: State) -> list[DeclareService]:
+    """Return a stop for each lasting service that has tasks, the dependents first."""
+    specs, lasting = collect_specs(state), {}
+    for short, spec in specs.items():
+        is_job = CRON in labels_of(spec) or is_one_shot(state.services[spec["Name"]], state)
+        if not is_job and read_replicas(spec) != 0:
+            lasting[short] = spec
+    return [
+        DeclareService(short, spec["Name"], make_stopped(spec), state.services[spec["Name"]], {}, {})
+        for short, spec in ((it, specs[it]) for it in reversed(order_dependencies(lasting, specs)))
+    ]
+
+
+def plan_way_back(jobs: Jobs, state: State, entry: Entry, number: int) -> DataRestore | None:
+    """Return the restore for a rollback to `entry`; None if the last command has done just this. Raises ClientError."""
+    release, backups = find_undone_release(state.history, number), list_way_back(state.history, number)
+    if release is None or not backups:
+        raise _explain_missing_backup(state, number, release)
     last, names = state.history[-1], {backup["Volume"] for backup in backups}
-    own = [volume for volume in state.volumes if volume["Name"] in names]
+    project = project_backups.refresh_backups(jobs, state.stack)
+    backup = next((it for it in project["Backups"] if it["ID"] == backups[0]["Job"]), None)
+    if backup is None:
+        cause = f"the backup before deployment {release.number} does not have all volumes at one instant, or is gone"
+        advice = advise_data_restore(state.history, number, state.volumes) if _is_in_parts(backups) else []
+        raise ClientError("\n".join([f"{cause}; nothing was changed", *advice]))
     is_repeated = last.kept and last.restores and entry.number in (last.number, last.restores)
-    if is_repeated and all(has_restored_data(state.history, [it]) for it in own):
-        return []
-    restores: list[DataRestore] = []
-    for backup in backups:
-        if not any(backup["Volume"] in it.volumes for it in restores):
-            has_partners = sum(it["Snapshot"].get("Job") == backup["Snapshot"].get("Job") for it in backups) > 1
-            request: Json = {"Snapshot": backup["Snapshot"]["ID"], "Together": has_partners}
-            plan = volume_restore.plan_restore(jobs, backup["Volume"], request)
-            restores.append(DataRestore(backup["Volume"], request | {"ReplaceGeneration": plan.generation}, plan))
-    return restores
+    own = [volume for volume in state.volumes if volume["Name"] in names]
+    if is_repeated and backup["IsRestored"] and all(has_restored_data(state.history, [it]) for it in own):
+        return None
+    return plan_restore(jobs, state, project, backup)
 
 
-def warn_of_other_versions(state: State, entry: Entry, number: int) -> Iterator[str]:
-    """Yield a line for each backup whose data another version than that of deployment `number` may have written."""
-    for name, (maker, _backup) in find_first_backups(state.history, number).items():
-        between = [it for it in state.history if number < it.number < maker.number and it.number not in entry.repeats]
-        if others := [
-            str(it.number) for it in between if it.failed_images or (it.images and it.images != entry.images)
-        ]:
-            fact = f"deployment {', '.join(others)} has brought other images without a backup of {name}"
-            yield f"Warning: {fact}. So this backup has what they have written, and may not fit deployment {number}."
+def _is_in_parts(backups: Collection[DeploymentBackup]) -> bool:
+    """Return whether release 0.10 has made these backups, which saved each service on its own."""
+    return not any(backup["Snapshot"].get("Members") for backup in backups)
 
 
-def describe_restores(state: State, restores: list[DataRestore]) -> Iterator[str]:
-    """Yield the lines that say which writes are discarded, and which volumes stay."""
-    users = {volume["Name"]: ", ".join(volume["Services"]) or "any program" for volume in state.volumes}
-    for restore in restores:
-        for name, plan in zip(restore.volumes, (restore.plan, *restore.plan.partners), strict=True):
-            moment = plan.snapshot.time
-            period = f"since {format_stamp(moment)}, in the last {format_age(time.time() - parse_stamp(moment))}"
-            yield f"Volume {name} goes back to backup {plan.snapshot.short_id}."
-            yield f"That discards all that {users.get(name)} has written there {period}."
-            yield from (f"Warning: {text}" for text in plan.warnings)
-    restored = {name for restore in restores for name in restore.volumes}
-    if restored:
-        yield "The present data is set aside; `swarm volume inspect` shows where."
-    own = (it["Name"] for it in state.volumes if not state.services.keys().isdisjoint(it["Services"]))
-    if others := sorted(set(own) - restored):
-        yield f"These volumes keep their present data: {', '.join(others)}."
-
-
-def list_services_to_stop(state: State, plan: Plan, restores: list[DataRestore]) -> list[str]:
-    """A new image would convert the restored data again, also from another service. Returns the names in the file."""
-    restored = {name for restore in restores for name in restore.volumes}
-    names = {user for volume in state.volumes if volume["Name"] in restored for user in volume["Services"]}
-    names |= {
-        it.name for it in plan.services.values() if it.current and image_of(it.spec) != image_of(spec_of(it.current))
-    }
-    names |= set(plan.removed_services)
-    services = {name: state.services[name] for name in sorted(names & state.services.keys())} if restores else {}
-    lasting = (name for name, it in services.items() if CRON not in labels_of(it) and not is_one_shot(it, state))
-    return [state.to_short_name(name) for name in lasting]
+def _explain_missing_backup(state: State, number: int, release: Entry | None) -> ClientError:
+    remedy = f"roll back without --with-data, or choose a backup from `swarm backup ls -p {state.stack}`"
+    if release is None:
+        return ClientError(f"no deployment after {number} has made a backup, so nothing was changed", remedy=remedy)
+    cause = f"no backup was made before deployment {release.number}, which this rollback undoes; nothing was changed"
+    if later := next((it for it in state.history if it.number > release.number and list_finished_backups(it)), None):
+        cause += f". The backup before deployment {later.number} has what later versions have written"
+    return ClientError(cause, remedy=remedy)

@@ -27,15 +27,13 @@ from ..api.schema import (
     ReleaseTerms,
     Service,
     ServiceSpec,
-    StepSpec,
-    VolumeRestoreRequest,
 )
 from ..deploy.changes import NO_IMAGE, NOT_APPLIED, Change, DeclareService, Plan
 from ..deploy.checking import ask_cluster, find_contested_names
 from ..deploy.checks import comebacks, databases, hosts_in_use, uploads
 from ..deploy.checks.variables import OLD_VALUE, review_rollback
 from ..deploy.data import folder_reading, merges, new_volumes, writes
-from ..deploy.data.backup_plans import advise_data_restore
+from ..deploy.data.ways_back import advise_data_restore
 from ..deploy.deployed import read_deployed
 from ..deploy.desired import prefix_service
 from ..deploy.image.images import find_built_services, is_available
@@ -58,8 +56,6 @@ from ..deploy.rollout.following import (
     describe_release,
 )
 from ..deploy.rollout.running_jobs import describe_running_jobs
-from ..deploy.rollout.steps import PlannedStep, describe_stop
-from ..deploy.scaling import plan_scale
 from ..deploy.state import State, list_folder_images, make_stack_filter
 from ..resources import history, patch, releases
 from ..resources.backup_jobs import Jobs
@@ -97,10 +93,10 @@ class StackRollback:
         self._client, self._stack, self._outcome = follower.client, follower.stack, follower.outcome
         self._services = Services(self._client, False, options.logins, self._outcome.warnings)
         self._digest = f"rollback {options.number} {options.with_data}"
-        self._state, self._stops, self._plan = State(self._stack), Plan(), Plan()
+        self._state, self._plan = State(self._stack), Plan()
         self._kept: dict[str, KeptService] = {}
         self._bases: dict[str, str] = {}
-        self._restores: list[returning_data.DataRestore] = []
+        self._restore: returning_data.DataRestore | None = None
         self.entry = Entry()
         self.staying: dict[str, str] = {}
         self.data_advice: list[str] = []
@@ -150,7 +146,7 @@ class StackRollback:
     @property
     def has_changes(self) -> bool:
         """Return whether the plan changes a service, an object or data."""
-        return bool(self._plan.changes or self._restores)
+        return bool(self._plan.changes or self._restore)
 
     def plan(self) -> Plan:
         """Choose the deployment, and return the plan that the user must see. `check` completes its findings."""
@@ -198,22 +194,18 @@ class StackRollback:
         state, number = self._state, self._options.number or self.entry.number
         caller.require_administrator(self._client, "`swarm rollback --with-data`")
         jobs = Jobs(self._client, tell=self._follower.tell)
-        self._restores = returning_data.plan_restores(jobs, state, self.entry, number)
-        stopping = returning_data.list_services_to_stop(state, plan, self._restores)
-        self._stops = plan_scale(state, dict.fromkeys(stopping, 0), {})
-        plan.findings += self._stops.errors
-        if not self._restores:
+        self._restore = returning_data.plan_way_back(jobs, state, self.entry, number)
+        if self._restore is None:
             plan.notes.append("The last rollback has already restored these backups.")
-            return
-        plan.notes.remove(NO_DATA_CHANGES)
-        plan.notes += returning_data.describe_restores(state, self._restores)
-        plan.notes += returning_data.warn_of_other_versions(state, self.entry, number)
-        plan.notes += [f"These services stop until the data is back: {', '.join(stopping)}."] if stopping else []
+        else:
+            plan.notes.remove(NO_DATA_CHANGES)
+            plan.notes += self._restore.describe()
 
     def _check_databases(self, plan: Plan) -> None:
-        restored = {name for restore in self._restores for name in restore.volumes}
+        restored = self._restore.volumes if self._restore is not None else []
         # The images of these get the data that they have had.
         returning = {user for it in self._state.volumes if it["Name"] in restored for user in it["Services"]}
+        returning |= self._restore.list_folder_users(self._state) if self._restore is not None else set()
         others = replace(plan, changes=[it for it in plan.services.values() if it.name not in returning])
         pull = None if self._options.dry_run else partial(pull_to_manager, self._services, tell=self._follower.tell)
         plan.findings += databases.check_databases(self._services, self._state, others, prefix_service, pull)
@@ -242,17 +234,14 @@ class StackRollback:
         self._outcome.warnings += self._consent.warn_of_unused()
 
     def _make_order(self, digest: str) -> Order:
-        plan, stops = self._plan, self._stops.services
-        first: list[PlannedStep] = [describe_stop(stops[it]) for it in reversed(self._stops.needs) if it in stops]
-        for restore in self._restores:
-            generations = {partner.volumes[0]: partner.generation for partner in restore.plan.partners}
-            request = cast(VolumeRestoreRequest, {**restore.request, "PartnerGenerations": generations})
-            first.append((StepSpec(Action="restore", Kind="volume", Name=restore.name, Restore=request), None))
-        if stops:  # each of them must start again, also if nothing else about it changes
-            stopped = {it.name: {**(it.current or {}), "Spec": it.spec} for it in stops.values()}
+        plan, first = self._plan, self._restore.list_steps() if self._restore is not None else []
+        if stops := self._restore and self._restore.stops:  # each must start again, also without a change
+            stopped = {it.name: {**(it.current or {}), "Spec": it.spec} for it in stops}
             services = [stopped.get(it["Spec"]["Name"], it) for it in self._state.all_services]
             plan = self._plan_services(replace(self._state, all_services=cast(list[Service], services)))
             plan.confidential = self._plan.confidential
+            left = [it for it in stops if it.short not in plan.services and it.name not in plan.removed_services]
+            plan.changes += [replace(it, spec=spec_of(it.current)) for it in left]
         terms: ReleaseTerms = {
             "Timeout": self._options.timeout,
             "MayUndo": self._options.number is None and not self._options.with_data,

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import enum
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
@@ -41,6 +42,7 @@ class LostVolume:
     warnings: tuple[str, ...] = ()
     missing_images: tuple[str, ...] = ()
     partners: tuple[str, ...] = ()  # the volumes that are saved together with it
+    lost_mates: tuple[str, ...] = ()  # the other lost volumes of its project, which get the same instant
     mix: str = ""  # why they cannot get data of one instant
     note: str = ""  # why `snapshot` is not its newest backup
     allow_mix: bool = False  # the user accepts data of different times
@@ -92,7 +94,10 @@ def search_backups(
     jobs: Jobs, lost: str, target: str, planned: Iterable[LostVolume], *, allow_mix: bool = False
 ) -> list[LostVolume]:
     """Let the new owners read the repositories of these volumes, all at once. Returns their plans afterwards."""
-    started, failures = {}, {}
+    started, failures, planned = {}, {}, list(planned)
+    for mate in sorted({mate for it in planned for mate in it.lost_mates} - {it.volume for it in planned}):
+        with contextlib.suppress(ClientError):  # its own recovery reports that
+            jobs.refresh_backups(mate)
     for entry in planned:
         failures[entry.volume] = ""
         try:

@@ -85,11 +85,15 @@ class Jobs:
 
     def start(self, name: str, action: str, request: Json) -> Started:
         """Start a job as soon as the cluster has a leader, the volume has no other job, and its task runs."""
+        return self.start_at(make_volume_path(name, action), request, f"the job of volume {name}")
+
+    def start_at(self, path: str, request: Json, subject: str) -> Started:
+        """Like `start`, for any call that starts a job. `subject` names that job."""
         limits: dict[str, float] = {Kind.BUSY: FOREVER, Kind.STARTING: START_WITHIN, Kind.ELECTION: polling.PATIENCE}
         kind, since = "", 0.0
         for waited in poll(self.timeout, POLL):
             try:
-                return parse_answer(Started, self.client.post(make_volume_path(name, action), request))
+                return parse_answer(Started, self.client.post(path, request))
             except ApiError as error:
                 if error.kind not in limits:
                     raise
@@ -99,7 +103,7 @@ class Jobs:
                 if waited - since > limits[kind]:
                     raise
                 obstacle = error.reason
-        raise ClientError(f"the job of volume {name} has not begun after {self.timeout:g} s: {obstacle}")
+        raise ClientError(f"{subject} has not begun after {self.timeout:g} s: {obstacle}")
 
     def await_outcome(self, name: str, job: str) -> Outcome:
         """Wait until a job has ended, and report each of its steps."""

@@ -1,6 +1,7 @@
 """Chooses a backup by its id or by a time. Every verb and module that takes a backup uses this. Pure.
 
 A time means the newest backup up to its end: "2026-03-02" includes that whole day, and "03:00" that whole minute.
+Nightly backups are made after midnight, so "yesterday" includes the night after it, once that is over.
 """
 
 from __future__ import annotations
@@ -20,6 +21,8 @@ HELP = (
 NEWEST = ("", "latest", "newest")
 OTHER_IDS = "; a backup has a different id in the off-site copy, so select the backup by its time"
 SHORTEST_ID = 4  # characters
+LAST_NIGHT = ("yesterday", "last night")
+MORNING = 6  # the hour after the last nightly backup
 
 
 class Listed(Protocol):
@@ -48,6 +51,11 @@ def read_time(term: str, now: float) -> datetime | None:
     A time without a zone is in this machine's time zone."""
     if term in NEWEST or re.fullmatch(r"[0-9a-f]+", term):
         return None
+    if " ".join(term.lower().split()) in LAST_NIGHT:
+        morning = datetime.fromtimestamp(now).replace(hour=MORNING, minute=0, second=0, microsecond=0)
+        if morning.timestamp() <= now:
+            return datetime.fromtimestamp(morning.timestamp() - 1).astimezone()
+        term = "yesterday"
     try:
         typed = parse_time(term, now)
     except UnknownTime:

@@ -1,21 +1,21 @@
-"""Plans the backups that the label swarm.backup.before asks for, and finds those that undo a migration. No I/O.
+"""Plans the backup of a project before a release's risks, and before what the label swarm.backup.before names. No I/O.
 
-A backup comes just before the first named service changes, so that it lacks as few writes as possible. The labelled
+A backup comes just before the first such service changes, so that it lacks as few writes as possible. A labelled
 service is updated first if it can be: a deployment that fixes its backup labels must not fail at the old ones.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+import re
+from collections.abc import Iterator, Mapping
 
-from ...api.parts import image_of, labels_of, replicas_of, spec_of
-from ...api.schema import DeploymentBackup, Mount, ServiceSpec, VolumeInfo
-from ...resources.backup_jobs import ID
+from ...api.parts import container_of, image_of, labels_of, replicas_of, spec_of
+from ...api.schema import Mount, ServiceSpec
 from ...resources.blobs import BACKUP_PASSWORD
-from ...resources.origins import Entry
 from ...rules import keep_rules
 from ...rules.findings import Finding, Kind, Severity
-from ...rules.words import format_stamp, split_list
+from ...rules.words import split_list
+from .. import progress
 from ..changes import INVALID, BackUp, DeclareService, Plan
 from ..desired import Desired, Options
 from ..graphs import Needs, add_waits, collect_reachable
@@ -62,7 +62,7 @@ def plan_backups(
     return backups, needs
 
 
-def plan_image_backups(
+def plan_risk_backup(
     desired: Desired,
     state: State,
     declared: dict[str, DeclareService],
@@ -70,37 +70,51 @@ def plan_image_backups(
     options: Options,
     plan: Plan,
 ) -> list[BackUp]:
-    """Return the backups before new images that the project does not build: such a program may convert its data.
+    """Return the backup before the migrations, and before the new images that may convert data."""
+    risky = [short for short in declared if _is_migration(short, desired, declared, plan)]
+    risky += [short for short in declared if _may_convert(short, desired, state, declared[short])]
+    due = sorted(set(risky) - {short for backup in planned for short in backup.before})
+    if not due or not options.backs_up:
+        return []
+    methods = _find_backup_methods(state)
+    specs = [*(it["Spec"] for it in state.services.values()), *(change.spec for change in declared.values())]
+    names = {name for spec in specs for name in _list_volumes(spec) if methods.get(name)}
+    running = {task["ServiceID"] for task in state.running_tasks}
+    dumped = {name for it in state.services.values() if it["ID"] in running for name in _list_volumes(it["Spec"])}
+    if idle := sorted(name for name in names - dumped if methods[name] == "dump"):
+        plan.notes.append(f"No dump of {', '.join(idle)} is made before {', '.join(due)}: its service does not run.")
+    saved = {volume["Name"]: volume for volume in state.saved_data}  # without those that another stack lends
+    names = {name for name in names.difference(idle) if name in saved}
+    names |= {name for name, volume in saved.items() if volume["IsFolder"] and volume["IsCovered"]}
+    return [BackUp("", tuple(sorted(names)), tuple(due), "")] if names else []
 
-    In a run that updates tags, the volumes of the services that it depends on count too. Other runs leave them alone,
-    because a pipeline may bring a new image many times a day."""
-    before: dict[str, list[str]] = {}  # by the service that has the volumes
-    steps = (desired.whole or desired).steps
-    last_specs = [it["Spec"] for it in (*state.departed.values(), *state.services.values())]
-    for short, change in declared.items() if options.backs_up_images else ():
-        last, own = state.find_last_spec(short), set(_list_written(change.spec))
-        former = [last] if last else [it for it in last_specs if not own.isdisjoint(_list_written(it))]  # it is renamed
-        if former and not steps[short]["build"] and image_of(change.spec) not in map(image_of, former):
-            updates_tags = options.resolve_image == "always" or options.min_age is not None
-            needed = (
-                collect_reachable([short], lambda it: steps[it]["after"] if it in steps else ()) if updates_tags else []
-            )
-            for owner in sorted({short, *needed}):
-                before.setdefault(owner, []).append(short)
-    backups, methods = [], _find_backup_methods(state)
-    for owner, due in before.items():
-        spec = state.find_last_spec(owner) or (declared[owner].spec if owner in declared else None)
-        written = {name for name in _list_written(spec) if methods.get(name)}
-        written -= {name for it in planned if set(due) <= set(it.before) for name in it.volumes}
-        service = state.find_service(owner)
-        is_running = service is not None and any(it["ServiceID"] == service["ID"] for it in state.running_tasks)
-        if dumps := sorted(name for name in written if methods[name] == "dump" and not is_running):
-            plan.notes.append(
-                f"No dump of {', '.join(dumps)} is made before {', '.join(due)}, because {owner} does not run."
-            )
-        if names := tuple(sorted(written - set(dumps))):
-            backups.append(BackUp(owner, names, tuple(due), "", is_labelled=False))
-    return backups
+
+def _is_migration(short: str, desired: Desired, declared: dict[str, DeclareService], plan: Plan) -> bool:
+    """Return whether the release runs a service once, other than as a test."""
+    change, steps = declared[short], (desired.whole or desired).steps.values()
+    is_awaited = any(step["after"].get(short) == "completed" for step in steps)
+    is_one_shot = is_awaited or progress.runs_once({"Spec": change.spec})
+    is_scheduled = progress.CRON_LABEL in labels_of(change.spec)
+    return is_one_shot and not is_scheduled and short not in plan.smoke_tests and _starts_tasks(change)
+
+
+def _may_convert(short: str, desired: Desired, state: State, change: DeclareService) -> bool:
+    """Return whether a service with access to data gets another image that the project does not build."""
+    whole, last = desired.whole or desired, state.find_last_spec(short)
+    own, last_specs = set(_list_written(change.spec)), [it["Spec"] for it in (state.departed | state.services).values()]
+    former = [last] if last else [it for it in last_specs if not own.isdisjoint(_list_written(it))]  # it is renamed
+    if not former or whole.steps[short]["build"] or image_of(change.spec) in map(image_of, former):
+        return False
+    container = container_of(change.spec)
+    if container.get("Mounts") or container.get("Configs") or container.get("Secrets"):
+        return True  # it has data, or files that may name a database
+    needed = collect_reachable([short], lambda it: whole.steps[it]["after"] if it in whole.steps else ())
+    settings = " ".join([*container.get("Env", ()), *container.get("Command", ()), *container.get("Args", ())])
+    for other in whole.services:
+        is_named = re.search(rf"(?<![a-zA-Z0-9]){re.escape(other)}(?![a-zA-Z0-9])", settings)
+        if (other in needed or is_named) and list_mounts(state.find_last_spec(other)):
+            return True
+    return False
 
 
 def _find_backup_methods(state: State) -> dict[str, str]:
@@ -110,6 +124,10 @@ def _find_backup_methods(state: State) -> dict[str, str]:
         names = state.managed_names.intersection(list_covered(spec))
         methods = dict.fromkeys(names, "dump" if COMMAND in labels_of(spec) else "files") | methods
     return methods
+
+
+def _list_volumes(spec: ServiceSpec) -> Iterator[str]:
+    return _expand_names(spec, [mount for mount in list_mounts(spec) if mount.get("Type") == "volume"])
 
 
 def _list_written(spec: ServiceSpec | None) -> Iterator[str]:
@@ -196,67 +214,3 @@ def reject_stack_file_backups(desired: Desired) -> list[Finding]:
     text = f"label {BEFORE} needs `swarm deploy`, or swarm_stack with mode: compose"
     labelled = [short for short, given in desired.services.items() if BEFORE in (given.get("labels") or {})]
     return [Finding(INVALID, short, f"service {desired.to_full_name(short)}: {text}") for short in labelled]
-
-
-def list_finished_backups(entry: Entry) -> list[DeploymentBackup]:
-    """Return the finished backups of a history's entry."""
-    return [it for it in entry.backups if it.get("Snapshot")]
-
-
-def describe_backup(backup: DeploymentBackup) -> str:
-    """Describe a finished backup for use in a sentence."""
-    kind = "dump" if backup["Snapshot"]["Dump"] else "backup"
-    return f"{kind} {backup['Snapshot']['ID'][:ID]} of volume {backup['Volume']}"
-
-
-def find_first_backups(history: list[Entry], number: int) -> dict[str, tuple[Entry, DeploymentBackup]]:
-    """Return each volume's first backup after a deployment, with the entry that has made it."""
-    first: dict[str, tuple[Entry, DeploymentBackup]] = {}
-    for entry in (it for it in history if it.number > number):
-        for backup in list_finished_backups(entry):
-            first.setdefault(backup["Volume"], (entry, backup))
-    return first
-
-
-def advise_rollback_with_data(state: State, number: int) -> list[str]:
-    """Return the line with the command that restores a deployment and its data, if backups of files allow that."""
-    backups = [backup for _entry, backup in find_first_backups(state.history, number).values()]
-    if not backups or any(it["Snapshot"]["Dump"] for it in backups):
-        return []
-    names, moment = ", ".join(it["Volume"] for it in backups), min(it["Snapshot"]["Time"] for it in backups)
-    result = f"returns the services and {names} to {format_stamp(moment)}, and sets the newer data aside"
-    return [f"`swarm rollback -p {state.stack} {number} --with-data` {result}."]
-
-
-def advise_data_restore(history: list[Entry], number: int, volumes: Sequence[VolumeInfo]) -> list[str]:
-    """Explain how to get the data that deployment `number` has left: each volume's first backup after it. `volumes` are
-    the managed ones."""
-    together: dict[str, list[tuple[Entry, DeploymentBackup]]] = {}
-    for name, (entry, backup) in find_first_backups(history, number).items():
-        if has_restored_data([entry], [it for it in volumes if it["Name"] == name]):  # again, it would lose writes
-            continue
-        together.setdefault(backup["Snapshot"].get("Job") or backup["Volume"], []).append((entry, backup))
-    lines = []
-    for members in together.values():
-        for entry, backup in members:
-            moment = format_stamp(backup["Snapshot"]["Time"])
-            lines.append(
-                f"Deployment {entry.number} made {describe_backup(backup)} before {backup['Before']}, at {moment}."
-            )
-        lines.append(_advise_restore(members[0][1], has_partners=len(members) > 1))
-    return lines
-
-
-def has_restored_data(history: list[Entry], volumes: Sequence[VolumeInfo]) -> bool:
-    """Return whether a volume has got other data since the last backup that these deployments have made of it."""
-    last = {it["Volume"]: it["Snapshot"].get("Generation") for entry in history for it in list_finished_backups(entry)}
-    return any(0 < (last.get(it["Name"]) or 0) < it.get("DataGeneration", 0) for it in volumes)
-
-
-def _advise_restore(backup: DeploymentBackup, *, has_partners: bool) -> str:
-    """Explain how to restore a backup, with the others of its job."""
-    aim = "To return to that data and give up all later changes"
-    arguments = f"{backup['Volume']} {backup['Snapshot']['ID'][:ID]}"
-    if backup["Snapshot"]["Dump"]:
-        return f"{aim}, load the output of `swarm volume dump {arguments}` into the database."
-    return f"{aim}, run `swarm volume restore {arguments}{' --together' if has_partners else ''}`."

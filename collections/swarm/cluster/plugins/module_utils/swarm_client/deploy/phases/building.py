@@ -6,7 +6,8 @@ from collections.abc import Callable
 from dataclasses import replace
 
 from ...api.errors import ClientError
-from ..changes import BuildImage
+from ...resources.project_backups import prepare_backup
+from ..changes import BackUp, BuildImage
 from ..deployment import Deployment
 from ..image.build_limit import limit_builder
 from ..rollout.fetching import NewImages, pull_to_manager
@@ -39,6 +40,8 @@ def provide_images(deployment: Deployment, release: Release) -> bool:
     """Build and pull. Return whether the manager has images that the plan has not read."""
     outcome, build_node = deployment.outcome, release.state.build_node
     builds = [change for change in release.plan.changes if isinstance(change, BuildImage)]
+    if builds and any(isinstance(change, BackUp) for change in release.plan.changes):
+        prepare_backup(deployment.client, release.state.stack)
     builder = limit_builder(deployment.frontend.build_image, deployment.client, build_node, outcome.warnings)
     deployment.images.build(builder, deployment.tell)
     outcome.done += [change for change in builds if change not in outcome.done]

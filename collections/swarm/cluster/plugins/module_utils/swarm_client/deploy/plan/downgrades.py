@@ -13,7 +13,7 @@ from .. import progress
 from ..changes import Plan
 from ..checks.databases import DATABASE
 from ..data import conversions, stores
-from ..data.backup_plans import advise_rollback_with_data
+from ..data.ways_back import advise_rollback_with_data
 from ..desired import Desired
 from ..state import State
 

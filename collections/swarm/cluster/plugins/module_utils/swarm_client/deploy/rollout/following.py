@@ -23,7 +23,7 @@ from ...rules.remedies import Action
 from ...rules.words import format_stamp
 from ..changes import Change, Plan
 from ..checks.variables import mask_log_line
-from ..data.backup_plans import list_finished_backups
+from ..data.ways_back import list_finished_backups
 from ..outcome import Outcome
 from ..progress import Status
 from ..state import State, make_stack_filter
@@ -32,6 +32,7 @@ from .steps import PlannedStep, list_steps
 
 DEPLOY, ROLLBACK, STACK_FILE, REMOVE, ADJUST = "deploy", "rollback", "stack-file", "remove", "adjust"
 """The purposes of a release."""
+RESTORE = "restore"
 SHORTEST_TURN = 60  # seconds that a command waits for another release, whatever its timeout is
 
 Show = Callable[[dict[str, Status]], None]
@@ -197,7 +198,8 @@ def _read_statuses(release: ReleaseReport) -> dict[str, Status]:
 
 def describe_release(release: ReleaseReport) -> str:
     """Say who has been changing a stack since when."""
-    verb = {ROLLBACK: "rolling back", REMOVE: "taking down", ADJUST: "changing"}.get(release["Purpose"], "deploying")
+    verbs = {ROLLBACK: "rolling back", REMOVE: "taking down", ADJUST: "changing", RESTORE: "restoring"}
+    verb = verbs.get(release["Purpose"], "deploying")
     return f"{release['User']} has been {verb} {release['Stack']} since {format_stamp(release['CreatedAt'])}"
 
 

@@ -57,13 +57,11 @@ def _describe_change(stack: str, change: Change) -> StepSpec | None:
         case Revive():
             return StepSpec(Action="revive", Kind=change.kind, Name=change.name, Target=change.id)
         case BackUp():
-            step = StepSpec(
-                Action="back-up", Kind="volume", Name=f"{stack}_{change.short}", Volumes=list(change.volumes)
-            )
+            step = StepSpec(Action="back-up", Kind="volume", Name=change.short and f"{stack}_{change.short}")
             return step | {
+                "Volumes": list(change.volumes),
                 "Before": list(change.before),
                 "Repository": change.repository,
-                "IsLabelled": change.is_labelled,
             }
         case Remove():
             step = StepSpec(Action="remove", Kind=change.kind, Name=change.name, Target=_read_id(change.found))

@@ -1,0 +1,101 @@
+"""Finds and replaces a plain volume or a path of this host (`HostFolder`).
+
+The folder itself stays, because it may be a mount point. So its present files are first copied aside, and rsync then
+makes it equal to the restored ones. A restarted agent repeats the second step.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+from swarm_agent.model.backup.backups import REPLACED, HostFolder
+from swarm_agent.system.engine import EngineHttp, suppress_refusal
+from swarm_agent.volumes import programs, rsync
+
+from . import pause, room
+from .errors import BackupError
+from .restic import DATA
+
+HOST_ROOT = Path("/proc/1/root")
+"""The host's files as containers get them. The agent's sandbox hides some, such as /home and /tmp."""
+
+_IS_ASIDE = "set-aside"  # in the job's folder
+WRITERS_WITHIN = 600.0  # seconds for a scheduled job's container to end
+
+
+def list_users(folder: HostFolder) -> list[str]:
+    """Return the names by which containers mount it."""
+    return [name for name in (folder.volume, folder.path) if name]
+
+
+async def _find_path(engine: EngineHttp, folder: HostFolder) -> Path:
+    if folder.path:
+        found_path = await programs.run("chroot", HOST_ROOT, "realpath", "--", folder.path)
+        if found_path.status:
+            raise BackupError(f"cannot find {folder.path}: {found_path.errors.strip()}")
+        return HOST_ROOT / found_path.output.removesuffix("\n").lstrip("/")
+    with suppress_refusal(404):
+        found = await engine.get(dict[str, Any], f"/volumes/{folder.volume}")
+        if found["Driver"] != "local" or found.get("Options"):
+            raise BackupError(f"this host defines volume {folder.volume} with a driver or options")
+        return Path(found["Mountpoint"])
+    raise BackupError(f"this host has no volume {folder.volume}; start its service first")
+
+
+async def locate(engine: EngineHttp, folder: HostFolder, home: Path) -> Path:
+    """Return the folder with the data. `home` is the agent's own folder. Raises ClusterError."""
+    path = await _find_path(engine, folder)
+    if not path.is_dir():
+        raise BackupError(f"{folder.path or path} is no folder; only a folder can be backed up")
+    if any(map(path.samefile, Path(await asyncio.to_thread(os.path.realpath, home)).parents)):
+        raise BackupError(f"{folder.path} contains the engine's data, so it cannot be backed up")
+    return path
+
+
+async def require_room(engine: EngineHttp, folder: HostFolder, job_folder: Path, size: int) -> None:
+    """Raise ClusterError unless the present files can be set aside, and `size` bytes can take their place."""
+    path = await locate(engine, folder, job_folder)
+    if not os.access(path, os.W_OK):
+        raise BackupError(f"{folder.path or path} is on a read-only disk")
+    present = (await programs.measure(path)).size
+    is_one_disk = len({(await asyncio.to_thread(it.stat)).st_dev for it in (path, job_folder)}) == 1
+    room.require(job_folder, max(present, size) if is_one_disk else present)
+    room.require(path, max(size - present, 0))
+
+
+async def install(engine: EngineHttp, folder: HostFolder, job_folder: Path, step: Callable[[str], None]) -> None:
+    """Give the folder the files that the job has downloaded. Raises ClusterError and OSError."""
+    path = await locate(engine, folder, job_folder)
+    aside = job_folder.parents[1] / REPLACED / f"{folder.name}@{job_folder.name}"
+    if not (job_folder / DATA).is_dir():
+        raise BackupError("the restored files are gone")
+    await _await_writers(engine, folder, step)
+    if not (job_folder / _IS_ASIDE).exists():
+        step("setting the present files aside")
+        aside.parent.mkdir(mode=0o700, exist_ok=True)
+        await _mirror(path, aside)
+        (job_folder / _IS_ASIDE).touch()
+        await programs.sync_disk(job_folder)
+    step("replacing the files")
+    await _mirror(job_folder / DATA, path)
+
+
+async def _await_writers(engine: EngineHttp, folder: HostFolder, step: Callable[[str], None]) -> None:
+    deadline = asyncio.get_running_loop().time() + WRITERS_WITHIN
+    while running := [id_ for id_, it in (await pause.writers_of(engine, list_users(folder))).items() if it.running]:
+        if asyncio.get_running_loop().time() > deadline:
+            raise BackupError(f"container {running[0][:12]} still writes to {folder.volume or folder.path}; stop it")
+        step(f"waiting until container {running[0][:12]} has stopped")
+        await asyncio.sleep(pause.LOOK_EVERY)
+
+
+async def _mirror(source: Path, target: Path) -> None:
+    options = [*rsync.TREE.arguments, "--ignore-times", "--force"]
+    outcome = await programs.run("setpriv", "--pdeathsig", "TERM", "rsync", *options, f"{source}/", f"{target}/")
+    if reason := rsync.failure(outcome, final=True):
+        raise BackupError(f"cannot copy {source} to {target}: {reason}")
+    await programs.sync_disk(target)

@@ -35,6 +35,7 @@ from tests.sim import volume_world
 from tests.sim.virtual_time import clock
 from tests.unit.api import kit
 
+from .backup_jobs import Ledger, simulate_captures
 from .blocking import run_blocking
 from .builds import Builder
 from .engines import Engines
@@ -74,7 +75,8 @@ class Cluster(volume_world.World):
         super().__init__(seed)
         self.project, self.programs, self.site = project, Programs(self), Site(self)
         self.snapshots, self.saved, self.killed_migrations = defaultdict(list), {}, []
-        self.publisher, self.builder = Publisher(), Builder()
+        self.publisher, self.builder, self.ledger = Publisher(), Builder(), Ledger(self)
+        simulate_captures(patch)
         self.on_step = self.site.follow_tasks
         self.doors, self.key_doors, self.leader = {}, {}, "host1"
         self.writes_left = 0  # entries of the log after which the leader dies; 0 for never
@@ -108,6 +110,7 @@ class Cluster(volume_world.World):
 
     async def end(self):
         for host in self.hosts.values():
+            host.jobs.end()
             await host.router.answer_checks.stop()
         await super().end()
 

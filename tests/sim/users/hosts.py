@@ -1,13 +1,10 @@
 """A simulated host that runs the programs, makes backups and may be a router. Its volumes are volume_host.py's."""
 
 import asyncio
-import hashlib
 
 from msgspec.structs import replace
 
-from swarm_agent.model import times
-from swarm_agent.model.backup.backup_messages import BackupOrders, BackupReport, JobProgress, PartResult
-from swarm_agent.model.backup.backups import STATE, JobAction, Snapshot
+from swarm_agent.model.backup.backup_messages import BackupOrders
 from swarm_agent.model.image.image_copies import ImageOrders
 from swarm_agent.model.objects import ContainerStatus, TaskStatus
 from swarm_agent.model.routing.answer_checks import AnswerCheckOrders
@@ -19,6 +16,7 @@ from tests.sim import volume_host
 from tests.sim.orchestration_world import EXIT_ERROR
 from tests.unit.api.kit import make_node
 
+from .backup_jobs import HostJobs
 from .builds import HostImages
 from .project import STACK
 from .site import HostRouter
@@ -31,12 +29,13 @@ class Host(volume_host.Host):
         super().__init__(world, node_id, name)
         self.router = HostRouter(world.site, self)
         self._programs, self.images = world.programs, HostImages(world)
-        self._backup_results = {}  # by the ids of the job and the volume
+        self.jobs = HostJobs(self)
 
     def power_off(self):
         for task_id in self.containers:
             del self._programs.processes[task_id]
         super().power_off()
+        self.jobs.end()
         self.router.answer_checks.order(AnswerCheckOrders())
         self.world.step()
 
@@ -77,8 +76,7 @@ class Host(volume_host.Host):
             self.images.orders = message
             self.report(self.images.report())
         elif isinstance(message, BackupOrders):
-            jobs = [JobProgress(id=it.id, results=list(map(self._do_job, it.parts))) for it in message.orders]
-            self.report(BackupReport(jobs=jobs))
+            self.jobs.order(message)
 
     # --- programs ----------------------------------------------------------------------------------------------------
 
@@ -114,30 +112,11 @@ class Host(volume_host.Host):
                 return self._set(task, S.RUNNING)
         return False
 
-    # --- backups -----------------------------------------------------------------------------------------------------
-
-    def _do_job(self, part):
-        key, job, world = (part.job.id, part.volume_id), part.job, self.world
-        if key not in self._backup_results:
-            snapshot, listed = None, world.snapshots[part.name]
-            if job.action is JobAction.BACKUP:
-                snapshot = Snapshot(
-                    id=hashlib.sha256(job.id.encode()).hexdigest(), time=times.now(), job=job.id, series=part.series,
-                    generation=job.generation, number=job.number, cause=job.cause,
-                )  # fmt: skip
-                listed.insert(0, snapshot)
-                versions = self._programs.schemas[STACK], self._programs.formats[STACK]
-                world.saved[snapshot.id] = None if part.name == STATE else (self.disk.data[part.name], *versions)
-            elif job.snapshot is not None:
-                world.saved[job.id] = world.saved[job.snapshot.id]
-            keeper = max(world.others(self), key=lambda host: host.powered).node_id
-            self._backup_results[key] = PartResult(
-                volume_id=part.volume_id, snapshot=snapshot, snapshots=list(listed), identity=part.name, keeper=keeper
-            )
-        return self._backup_results[key]
-
     def _install(self, order):
         if order.origin is DataOrigin.RESTORE:
-            data, self._programs.schemas[STACK], self._programs.formats[STACK] = self.world.saved[order.copy_id]
+            data, self._programs.schemas[STACK], self._programs.formats[STACK], entries = self.world.saved[
+                order.copy_id
+            ]
             self.disk.staging[order.copy_id] = self.world.writes[order.name] = data
+            self.world.ledger.entries[order.name] = set(entries)
         return super()._install(order)

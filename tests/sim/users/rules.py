@@ -10,6 +10,7 @@
 8. No data and no other stack is touched without consent, and harmless steps need none.
 9. No old version opens a volume that a newer one has converted, unless the user orders that.
 10. A release ends as it would have, whoever dies, and runs no migration twice. So a dead client excuses nothing.
+11. No row lacks its file: not in a backup that is offered, and not after any restore.
 
 Each exception says why the product is right there.
 """

@@ -13,6 +13,7 @@ import pytest
 
 from tests.sim import virtual_time
 
+from .backups import draw_backup_steps
 from .blocking import take_over_process
 from .cluster import Cluster
 from .databases import draw_database_steps
@@ -25,6 +26,7 @@ from .user import User
 
 MOST_STEPS = 7
 UPDATES_EVERY = 7  # the share of the seeds that are about other people's application, or else their database
+BACKUPS_EVERY = 8
 
 
 @dataclass(frozen=True)
@@ -72,6 +74,11 @@ def draw_sequence(seed):
         project = Project(database=True, visitors=project.visitors, key=project.key, managers=project.managers)
         fault_rate = rng.choice([0, 0.2, 0.5])
         first, *steps = draw_database_steps(rng) if seed // UPDATES_EVERY % 2 else draw_update_steps(rng)
+        return Sequence(project, (first, *(_disturb(it, rng, fault_rate) for it in steps)), seed)
+    if seed % BACKUPS_EVERY == BACKUPS_EVERY - 1:
+        project = Project(database=True, key=project.key, managers=project.managers)
+        fault_rate = rng.choice([0, 0.3, 0.6])
+        first, *steps = draw_backup_steps(rng)
         return Sequence(project, (first, *(_disturb(it, rng, fault_rate) for it in steps)), seed)
     of_service = [DeclareService, RollBackService]
     if rng.random() < 0.15:

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from swarm_agent.model.backup.default_backups import DefaultBackups
 from tests.sim.answer_check_world import now
 
+from .backup_jobs import FILES
 from .project import PUBLISHED, STACK, VOLUME, Flaw
 from .rules import list_advice, require
 from .sight import look
@@ -16,7 +17,6 @@ from .steps import Command, Repeat, Step, step
 from .user import TIMEOUT
 
 MIN_AGE = 60  # seconds
-FILES = f"{STACK}_files"
 
 
 @dataclass
@@ -50,16 +50,22 @@ def _note_success(user, act):
 
 @step
 class Install(Step):
-    """Deploy the application with its database. With `has_files`, it has a volume too. No service has backup labels."""
+    """Deploy the application with its database. With `has_files`, it has a volume too, on another host."""
 
     has_files: bool = False
     has_site: bool = True
+    schedule: str = ""  # of the database's backups; it needs default backups
 
     async def run(self, user):
         db = {"image": "mariadb:11", "command": "db", "volumes": ["data:/var/lib/mysql"]}
         web = {"image": PUBLISHED, "command": "web", "expose": [80]}
         web |= {"labels": {"swarm.http.host": "shop.test"}} if self.has_site else {}
         web |= {"depends_on": ["db"], "volumes": ["files:/files"] * self.has_files, "restart": "always"}
+        db |= {"labels": {"swarm.backup.schedule": self.schedule}} if self.schedule else {}
+        if self.has_files:
+            web["labels"] = web.get("labels", {}) | db.get("labels", {})
+            db["deploy"], web["deploy"] = ({"placement": {"constraints": [f"node.hostname==host{it}"]}} for it in "23")
+            user.cluster.spawn(user.cluster.ledger.write())
         services = {name: it | {"healthcheck": {"test": "check"}} for name, it in (("db", db), ("web", web))}
         volumes = dict.fromkeys(["data", *["files"] * self.has_files])
         document = {"name": STACK, "services": services, "volumes": volumes}

@@ -4,13 +4,17 @@ import asyncio
 import json
 from dataclasses import replace
 
+from swarm_agent.manager.backups import projects
+from swarm_agent.manager.backups.cluster_state import list_coverages
 from swarm_agent.manager.predicates import ACTIVE, update_state
 from swarm_agent.manager.releases import records
 from swarm_agent.model.objects import Service
 from swarm_agent.model.stack.releases import Release
 from swarm_agent.model.times import SECOND
+from swarm_agent.model.volume.volumes import Volume, VolumeState
 
-from .project import STACK, Flaw, Version
+from .backup_jobs import FILES
+from .project import STACK, VOLUME, Flaw, Version
 from .rules import Act, ServiceRules, StackRules, judge_client, list_advice, require
 from .sight import NEIGHBOUR, Code, look
 
@@ -18,6 +22,7 @@ SERVICE = "solo"  # of swarm_service; it belongs to no stack
 TIMEOUT = 100  # seconds, for each command
 LONGEST_COMMAND = 1200  # seconds
 LONGEST_UPDATE = 90
+LONGEST_PAUSE = 6
 
 
 class User:
@@ -121,7 +126,20 @@ class User:
         require(not self.cluster.errors, 8, "data was lost, or the cluster has crashed", self.cluster.errors[:1])
         too_old = self.cluster.programs.too_old
         require(not too_old, 9, "an old version has opened data that a newer one has converted", too_old)
+        self._check_backups()
         require(not self.cluster.killed_migrations, 4, "a migration was killed unasked")
+
+    def _check_backups(self):
+        cluster, entries = self.cluster, self.cluster.ledger.entries
+        require(cluster.ledger.longest_pause <= LONGEST_PAUSE, 7, "a backup has kept a container paused for long")
+        if FILES not in entries:
+            return
+        if not cluster.view.find(Volume, state=VolumeState.ARRIVING):  # a host without power installs it later
+            require(entries[VOLUME] <= entries[FILES], 11, "a row lacks its file")
+        for found in projects.list_sets(cluster.view, STACK, list_coverages(cluster.view)):
+            require(found.keys() == {VOLUME, FILES}, 11, "an incomplete backup is offered")
+            rows, files = (cluster.saved[found[name].id][-1] for name in (VOLUME, FILES))
+            require(rows <= files, 11, "a backup has a row without its file")
 
     @staticmethod
     def _select_problems(text):

@@ -26,7 +26,7 @@ async def test_a_container_that_starts_during_the_first_copy_is_awaited(engine, 
             (source / "file").write_text("new")
             engine.add("db", Health={"Status": "healthy"})
 
-    await copies.make(engine.client, {"data": folders}, tmp_path, 60, step)
+    await copies.Capture(engine.client, [copies.FolderCopy(*folders, ["data"])], tmp_path, 60, step).run()
     assert (copy / "file").read_text() == "new"
     assert engine.calls == [("pause", "db"), ("unpause", "db")]
 
@@ -40,5 +40,5 @@ async def test_a_container_that_starts_during_each_pause_fails_the_copy(engine, 
 
     monkeypatch.setattr(pause, "_pause_all", pause_and_start)
     with pytest.raises(BackupError, match="db3 ran"):
-        await copies.make(engine.client, {"data": folders}, tmp_path, 60, lambda _: None)
+        await copies.Capture(engine.client, [copies.FolderCopy(*folders, ["data"])], tmp_path, 60).run()
     assert not engine.paused()

@@ -123,8 +123,10 @@ class StackRollback:
         else:
             self._follower.await_turn(self._options.timeout)
             return False
+        if not (kept := [it for it in history.read_history(self._client, self._stack) if it.kept]):
+            raise ClientError(f"the deployment is cancelled, but stack {self._stack} has no earlier one to restore")
         self._note_urls(list_services(self._client, filters=make_stack_filter(self._stack)))
-        self.entry = next(it for it in reversed(history.read_history(self._client, self._stack)) if it.kept)
+        self.entry = kept[-1]
         self.entry = replace(
             self.entry, number=self.entry.restores if last["Purpose"] == ROLLBACK else self.entry.number
         )

@@ -1,0 +1,169 @@
+"""An application writes a file on one host, and then its row into PostgreSQL on another. No restore splits the two."""
+
+import json
+import os
+import re
+import subprocess
+import time
+
+import pytest
+
+from tests.support import deploying, postgres
+from tests.support.waiting import eventually
+
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(2400)]
+
+ROUNDS = int(os.environ.get("RESTORES", "1"))
+"""Each round restores a scheduled backup, a manual one and that of a release."""
+HOME = "/var/lib/docker/swarm-volumes"
+FILE = """
+x-database: &database {PGHOST: db, PGUSER: postgres, PGPASSWORD: secret, PGCONNECT_TIMEOUT: 5}
+services:
+  db:
+    image: postgres:15
+    environment: {POSTGRES_PASSWORD: secret}
+    volumes: [data:/var/lib/postgresql/data]
+    healthcheck: {test: pg_isready --host 127.0.0.1, interval: 3s, start_interval: 1s, start_period: 2m}
+    restart: always
+    deploy: {placement: {constraints: [node.hostname==host2]}, update_config: {monitor: 1s}}
+  migrate:
+    image: postgres:15
+    environment: {<<: *database, VERSION: "${VERSION:-1}"}
+    entrypoint: [psql, -c, "create table if not exists uploads (name text)"]
+    volumes: [{type: tmpfs, target: /var/lib/postgresql/data}]
+    depends_on: {db: {condition: service_healthy}}
+  app:
+    image: postgres:15
+    environment: *database
+    entrypoint: [bash, -c]
+    init: true
+    restart: always
+    command:
+      - |
+        while sleep 0.02; do
+          name=$$EPOCHREALTIME; echo > /files/$$name; echo > /thumbs/$$name; echo > /cache/$$name
+          echo "insert into uploads values ('$$name');"
+        done | psql -q -v ON_ERROR_STOP=1
+    volumes: [files:/files, /srv/thumbs:/thumbs, /srv/cache:/cache, {type: tmpfs, target: /var/lib/postgresql/data}]
+    depends_on: {migrate: {condition: service_completed_successfully}}
+    deploy:
+      placement: {constraints: [node.hostname==host3]}
+      update_config: {monitor: 1s}
+      labels: {swarm.backup.paths: /thumbs}
+  probe:
+    image: alpine
+    command: [sh, -c, "while sleep 1; do date > /state/seen; done"]
+    init: true
+    restart: always
+    volumes: [state:/state]
+    deploy: {mode: global, placement: {constraints: [node.hostname!=host3]}, update_config: {monitor: 1s}}
+volumes: {data: {}, files: {}, state: {}}
+"""
+
+
+@pytest.fixture(scope="module")
+def shop(lab, tmp_path_factory):
+    home, manager = tmp_path_factory.mktemp("laptop"), deploying.project_cluster(lab)
+    postgres.build(manager, home / "image")
+    shop = deploying.RemoteProject(manager, home / "shop", deploying.laptop(lab, home, manager) | {"HOME": str(home)})
+    shop.write("compose.yaml", FILE)
+    lab.host("host3").exec("mkdir -p /srv/thumbs /srv/cache")
+    shop.type("swarm backup on --yes")
+    shop.deploy()
+    return shop
+
+
+def list_backups(shop):
+    return json.loads(shop.type("swarm backup ls --json 2>/dev/null"))
+
+
+def read_rows(shop):
+    return set(shop.type("swarm exec -T db psql -U postgres -Atc 'select name from uploads'").split())
+
+
+def require_files(lab, shop):
+    """Return the rows."""
+    rows, host = read_rows(shop), lab.host("host3")
+    for folder in ("/var/lib/docker/volumes/shop_files/_data", "/srv/thumbs"):
+        assert rows and not rows - set(host.exec("ls", folder).lines)
+    return rows
+
+
+def restore(lab, shop, command):
+    """Run a command that must discard the newest row."""
+    newest = eventually(lambda: max(read_rows(shop)))
+    output = shop.type(f"swarm {command} --yes")
+    assert newest not in require_files(lab, shop) and newest not in lab.host("host3").exec("ls /srv/thumbs").lines
+    return output
+
+
+def list_paused(lab):
+    return [id_ for host in lab.hosts.values() for id_ in host.engine("ps -q --filter status=paused").lines]
+
+
+def test_a_backup_has_all_local_data_and_names_the_rest(shop):
+    output = shop.type("swarm backup create 2>&1")
+    assert "no backup has /cache of shop_app: a path of the host; add /cache to the label swarm.backup.paths" in output
+    names = [re.sub(r"-\w{6}", "", name) for name in list_backups(shop)[-1]["Volumes"]]
+    assert names == ["shop_data", "shop_files", "shop_state.host1", "shop_state.host2", "shop_thumbs.host3"]
+    assert "/srv/cache" in shop.type("swarm backup status")
+
+
+@pytest.mark.parametrize("_round", range(ROUNDS))
+def test_no_row_lacks_its_file_after_a_restore(lab, shop, _round):
+    shop.type("swarm backup create")
+    time.sleep(1)
+    output = restore(lab, shop, "backup restore")
+    assert "the backup lacks /srv/cache" in output and list_backups(shop)[-1]["IsRestored"]
+    assert len(shop.running("probe")) == 2 and lab.host("host3").exec(f"ls {HOME}/replaced-folders").lines
+
+
+@pytest.mark.parametrize("round_", range(ROUNDS))
+def test_a_migration_gets_a_backup_that_a_rollback_restores(lab, shop, round_):
+    assert re.search(r"Made backup \w{8} of shop_data, shop_files.* before migrate", shop.deploy(VERSION=f"2.{round_}"))
+    backup = list_backups(shop)[-1]
+    assert f"backup {backup['ID'][:8]}" in restore(lab, shop, "rollback --with-data")
+
+
+def test_the_schedule_saves_all_volumes_together(lab, shop):
+    label = "swarm.backup.schedule=* * * * *"
+    for service in ("db", "app", "probe"):
+        shop.manager.docker("service", "update", "--detach", f"--label-add={label}", f"shop_{service}")
+    for count in range(1, ROUNDS + 1):
+        eventually(
+            lambda count=count: sum(it["Cause"] == "scheduled" for it in list_backups(shop)) >= count, 180, every=5
+        )
+    for service in ("db", "app", "probe"):
+        shop.manager.docker("service", "update", "--detach", "--label-rm=swarm.backup.schedule", f"shop_{service}")
+    for backup in [it for it in list_backups(shop) if it["Cause"] == "scheduled"][:ROUNDS]:
+        assert len({part["Time"] for part in backup["Volumes"].values()}) == 1
+        restore(lab, shop, f"backup restore {backup['ID'][:8]}")
+
+
+def test_a_restore_without_room_stops_nothing(lab, shop):
+    shop.type("swarm backup create")
+    host, containers = lab.host("host2"), shop.running("db") + shop.running("app")
+    host.exec(f"mount -t tmpfs -o size=100m full {HOME}/backups")
+    try:
+        output = shop.type("swarm backup restore --yes 2>&1 || echo code $?")
+    finally:
+        eventually(lambda: host.exec(f"umount {HOME}/backups"))
+    assert re.search("on host2: the host needs .* free", output) and "No volume was changed" in output
+    assert "code 1" in output and shop.running("db") + shop.running("app") == containers
+
+
+def test_the_other_hosts_resume_when_one_stops_answering(lab, shop):
+    before, host = list_backups(shop), lab.host("host2")
+    freeze = "systemctl kill --kill-whom=main -s STOP swarm-agent"
+    host.exec("systemd-run", "--unit=trap", "sh", "-c", f"docker events -f event=pause | (read line; {freeze})")
+    command = subprocess.Popen(["swarm", "backup", "create"], cwd=shop.folder, env=shop.variables)
+    try:
+        eventually(lambda: host.engine("ps -q --filter status=paused").lines, 120)
+        time.sleep(8)
+        assert not [it for name in ("host1", "host3") for it in lab.host(name).engine("ps -q -f status=paused").lines]
+        assert list_backups(shop) == before
+    finally:
+        host.exec("systemctl stop trap; systemctl kill --kill-whom=main -s KILL swarm-agent")
+    assert command.wait(300) == 0 and not list_paused(lab)
+    time.sleep(1)
+    restore(lab, shop, "backup restore")

@@ -38,7 +38,7 @@ def test_the_schedule_saves_the_project_at_one_instant():
 def test_the_search_notices_hosts_that_do_not_wait_for_each_other(monkeypatch):
     wait = Meeting.wait
     monkeypatch.setattr(
-        Meeting, "wait", lambda own, gate: wait(own, gate) if gate is Gate.COPIED else asyncio.sleep(0, True)
+        Meeting, "wait", lambda own, gate: asyncio.sleep(0, True) if gate is Gate.PAUSED else wait(own, gate)
     )
     run = run_sequence(Sequence(WIKI, (*INSTALLED, *[BackUp(hurries=True)] * 12)))
     assert run.violation.claim == "a backup has a row without its file"
@@ -58,8 +58,8 @@ def test_a_host_that_is_lost_during_a_restore_leaves_no_mix(seconds):
 def test_a_rollback_takes_the_backup_before_the_release_that_it_undoes():
     failed = Publish(flaw=Flaw.CRASH), Update()
     converted = Publish(flaw=Flaw.DROP_AND_CRASH), Update()
-    *_, first, second, rollback = check(WIKI, SetDefaultBackups(), Install(), *failed, *converted, ReturnWithData())
-    made = [it.text.partition("Made backup ")[2][:8] for it in (first, second)]
+    *earlier, rollback = check(WIKI, SetDefaultBackups(), Install(), *failed, *converted, ReturnWithData())
+    made = [it.text.partition("Made backup ")[2][:8] for it in earlier if "Made backup" in it.text]
     assert rollback.code == 0 and f"go back to backup {made[1]}" in rollback.text and made[0] not in rollback.text
 
 

@@ -128,7 +128,14 @@ def _depends_on(state: BackupState, secret: str) -> bool:
 
 def _describe(view: Reader, setting: DefaultBackups) -> DefaultBackupsReport:
     own, volumes = backup_plans.list_labelled(view), []
-    covered = backup_plans.list_defaults(view, replace(setting, password_secret=setting.password_secret or "-"), own)
+    planned = replace(setting, password_secret=setting.password_secret or "-")
+    covered = backup_plans.list_defaults(view, planned, own)
+    for name, use in sorted(backup_plans.list_folders(view, planned).items()):
+        if use.folder is not None and use.plan.password_secret == planned.password_secret:
+            state = view.get(BackupState, use.folder.id)
+            size = state.last.size if state is not None and state.last is not None else -1
+            note = use.folder.path or "a volume that is not managed"
+            volumes.append(DefaultVolume(name, use.folder.hostname, size, use.plan.schedule, note))
     for info in listing.listing(view):
         volume, use = view.get(Volume, info.id), covered.get(info.name)
         if info.name in own or volume is None or previews.find_owner(view, volume):

@@ -24,7 +24,7 @@ from .errors import BackupError
 from .job_parts import Shared, report_list
 from .local_repository import LocalRepository
 from .meeting import Meeting
-from .restic import DUMP, NoRepository, Restic
+from .restic import DUMP, NoRepository, Restic, ResticFailed
 from .sync_protocol import on_disk
 from .working_copies import WorkingCopy
 
@@ -137,6 +137,12 @@ class BackupRun:
                 command = "state backup" if part.name == STATE else f"volume backup {part.name}"
                 remedy = f"{way}, or start a new one with swarm {command} --init"
                 raise BackupError(f"{error}, although it held backups; {remedy}") from None
+        except ResticFailed as error:
+            # The hosts may keep the state of an earlier cluster, or of a replaced password (api/state_password.py).
+            may_begin_anew = part.volume_id == STATE and part.mirroring is not None and part.job.may_create
+            if not may_begin_anew or "wrong password" not in str(error):
+                raise
+            await on_disk(LocalRepository(Path(part.access.repository)).prepare, "", 0)  # sets it aside
         log.info("creating the repository %s", part.access.repository)
         await restic.init()
         return []

@@ -1,9 +1,10 @@
-"""Default backups: each managed volume without backup labels gets a nightly backup and a weekly proof.
+"""Backups. Each project's volumes get a nightly backup at one instant, and a weekly restore test.
 
-    swarm backup on --timezone Europe/Berlin
-    swarm backup status
+    swarm backup create
+    swarm backup ls
+    swarm backup restore yesterday
 
-The hosts keep the backups, in the repository `cluster`. `swarm volume` lists, makes and restores one volume's."""
+By default the hosts keep the backups, in the repository `cluster`. `swarm volume` works on one volume's backups."""
 
 from __future__ import annotations
 
@@ -19,7 +20,7 @@ from swarm_client.api.client import Client
 from swarm_client.api.objects import inspect_cluster
 from swarm_client.api.schema import DefaultBackupsReport
 from swarm_client.operations import default_backups
-from swarm_client.resources import saved_passwords
+from swarm_client.resources import project_backups, saved_passwords
 from swarm_client.resources.saved_passwords import STATE, VOLUMES
 from swarm_client.rules.local_zone import read_local_zone
 from swarm_client.rules.words import format_size
@@ -28,7 +29,7 @@ from .password_files import is_missing, parse_file_name, read_or_make, write_pas
 
 
 def add_commands(commands: Commands) -> None:
-    group = add_verb(commands, "backup", status, "back up all volumes each night, with one password")
+    group = add_verb(commands, "backup", status, "back up and restore a project, and turn nightly backups on or off")
     group.description = __doc__
     group.set_defaults(as_json=False)
     actions = group.add_subparsers(metavar="COMMAND")
@@ -58,7 +59,7 @@ def add_commands(commands: Commands) -> None:
         "--dry-run", action="store_true", help="show the volumes and the disk space, and change nothing"
     )
     add_yes(parser)
-    add_json(add_verb(actions, "status", status, "show which volumes get default backups"))
+    add_json(add_verb(actions, "status", status, "show which data gets default backups, and which gets none"))
     add_yes(add_verb(actions, "off", off, "turn default backups off"))
 
 
@@ -105,7 +106,7 @@ def on(
         write_password(files[kind], passwords[kind], "--state-password-file" if kind == STATE else "--password-file")
         console.print(f"A new password is in {files[kind]}.")
     after = turn_on()
-    console.print("Default backups are on, also for later volumes. `swarm volume backup VOLUME` makes one at once.")
+    console.print("Default backups are on, also for later volumes. `swarm backup create` makes one at once.")
     if before["PasswordSecret"] not in ("", after["PasswordSecret"]):
         console.print("The volumes' former password opens no backup.")
     if STATE in named and STATE not in lacks:
@@ -115,15 +116,22 @@ def on(
 
 
 def status(client: Client, console: Console, as_json: bool) -> None:
-    """List the managed volumes without backups of their own. `swarm volume ls` shows each volume's last backup."""
-    report = default_backups.read_status(client)
+    """List the volumes that get default backups, and all writable data that no backup saves."""
+    report, unprotected = default_backups.read_status(client), project_backups.list_unprotected(client)
     if as_json:
-        console.print_json(data=report)
-    elif report["IsOn"]:
+        console.print_json(data={**report, "Unprotected": unprotected})
+        return
+    if report["IsOn"]:
         console.print(f"Default backups are on. They keep {report['Keep']}.")
         _show_volumes(console, report)
     else:
         console.print("Default backups are off. `swarm backup on --dry-run` shows what they would cover.")
+    if unprotected:
+        table = TextTable("SERVICE", "PATH", "SOURCE", "WHY", "REMEDY")
+        for data in unprotected:
+            table.add_row(data["Service"], data["Target"], data["Source"], data["Reason"], data["Remedy"])
+        console.print("No backup has this data:")
+        console.print(table)
 
 
 def off(client: Client, console: Console, yes: bool) -> None:

@@ -17,6 +17,7 @@ from swarm_agent.backups.sync_protocol import SyncOpen
 from swarm_agent.manager.backups import survivors
 from swarm_agent.model.backup.backup_messages import RepositoryGrant
 from swarm_agent.model.backup.backups import STATE, BackupState
+from swarm_agent.model.backup.default_backups import GENERATED_STATE_SECRET
 from swarm_agent.model.objects import ManagerStatus, Node
 from swarm_agent.model.specs import NodeSpec
 from swarm_agent.model.transfers import Source
@@ -362,6 +363,21 @@ async def test_the_state_is_saved_on_schedule_and_read_from_a_worker(cluster, be
 
 
 @pytest.mark.usefixtures("no_grace")
+@pytest.mark.parametrize("cluster", ["bookworm", "trixie"], indirect=True)
+async def test_an_own_password_begins_the_state_backups_anew_and_the_former_ones_stay(cluster, bench, tmp_path):
+    await bench.change(Node, "host2", manager_status=ManagerStatus())
+    for name, password in ((GENERATED_STATE_SECRET, b"generated password"), ("key", b"my own password")):
+        await bench.call("POST", "/secrets/create", {"Name": name, "Data": base64.b64encode(password).decode()})
+        await bench.plan_state(schedule="@hourly", password=name)
+        await cluster.settle(3600, STATE)
+    state = bench.state(STATE)
+    assert (state.failure, state.copy_error, len(state.copies)) == (None, "", 2)
+    for copy in state.copies:
+        folder = cluster.hosts[copy.node_id].repository.parent
+        found = await asyncio.to_thread(state_files.fetch, [str(folder)], b"my own password", b"", "", tmp_path / "x")
+        assert found.snapshot == state.last and len(list(folder.glob(f"{STATE}@*/snapshots/*"))) == 1
+
+
 async def test_a_backup_of_a_host_whose_clock_was_ahead_displaces_no_later_one(cluster, bench, monkeypatch):
     with monkeypatch.context() as wrong:
         wrong.setattr("swarm_agent.model.times.now", lambda: "2099-01-01T00:00:00.000000000Z")

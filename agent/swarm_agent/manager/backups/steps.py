@@ -119,11 +119,11 @@ def follow_job(
     if job.committed:
         return _follow_installation(tx, state, job, records.by_name(tx, job.to) if job.to else volume)
     obstacle = _find_obstacle(tx, state, job, volume)
-    if result is not None and (job.action is not JobAction.RESTORE or not obstacle):
+    if result is not None and not job.is_downloaded and (job.action is not JobAction.RESTORE or not obstacle):
         return _finish_job(tx, state, job, volume, result, rng)
     if obstacle:
         return jobs.end_job(state, tx.now, obstacle)
-    return replace(state, job=replace(job, step=sanitize_text(progress.step))) if progress is not None else state
+    return replace(state, job=replace(job, step=sanitize_text(progress.step))) if progress and not result else state
 
 
 def _find_obstacle(tx: Tx, state: BackupState, job: Job, volume: Volume) -> str:

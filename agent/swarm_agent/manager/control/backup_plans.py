@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import base64
-from collections.abc import Container, Iterator
+from collections.abc import Container
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -47,7 +47,7 @@ def uses(view: Reader) -> dict[str, Coverage]:
     """The volumes that the services' labels or the default backups cover, by name."""
     labelled, setting = list_labelled(view), default_plans.find_setting(view)
     managed = labelled | (list_defaults(view, setting, labelled) if setting is not None else {})
-    return (dict(_list_folders(view, setting)) if levels.current(view) >= V0_11 else {}) | managed
+    return list_folders(view, setting) | managed
 
 
 def list_labelled(view: Reader) -> dict[str, Coverage]:
@@ -72,8 +72,11 @@ def _find_stack(owners: Owners, spec: ServiceSpec, volume: str) -> str:
     return owners.volume(volume) or stack_in(spec.labels)
 
 
-def _list_folders(view: Reader, setting: DefaultBackups | None) -> Iterator[tuple[str, Coverage]]:
-    """Yield the folders by name. Of several services, one with labels comes last, so it counts."""
+def list_folders(view: Reader, setting: DefaultBackups | None) -> dict[str, Coverage]:
+    """The folders with backups, by name. Of several services, one with labels comes last, so it counts."""
+    if levels.current(view) < V0_11:
+        return {}
+    found = {}
     owners, defaults = Owners(view), default_plans.Defaults(view, setting)
     services = [it for it in view.all(Service) if it.spec.task_template.container.mounts and not is_run(it)]
     for service in sorted(services, key=lambda it: (bool(_ours(it.spec)), it.spec.name)):
@@ -86,7 +89,8 @@ def _list_folders(view: Reader, setting: DefaultBackups | None) -> Iterator[tupl
         for name, folder in folders.items():
             is_own = not folder.volume or (owners.volume(folder.volume) or stack) == stack
             if is_own and not view.find(Volume, volume=name):
-                yield name, Coverage(service.id, replace(plan, command=""), (name,), stack, folder)
+                found[name] = Coverage(service.id, replace(plan, command=""), (name,), stack, folder)
+    return found
 
 
 def _list_slots(view: Reader, service: Service) -> list[int]:

@@ -16,6 +16,7 @@ cronsim reads the fields. Its iterator is not used, because it has only Vixie's 
 from __future__ import annotations
 
 import datetime
+import functools
 import re
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
@@ -59,6 +60,7 @@ class Schedule:
     follows_vixie: bool = False
 
     @classmethod
+    @functools.lru_cache(maxsize=256)
     def parse(cls, text: str) -> Schedule:
         """Parse an expression. Raises ValueError for an invalid field or zone, or a date that never occurs."""
         prefix = _ZONE.match(text)

@@ -29,8 +29,8 @@ def read_backups(client: Client, stack: str) -> ProjectBackups:
 
 def list_unprotected(client: Client) -> list[UnprotectedData]:
     """Return the writable mounts of all services that no backup saves."""
-    found: list[UnprotectedData] = client.get("/swarm-agent/v1/unprotected-data")
-    return found
+    found: list[UnprotectedData] | None = client.find("/swarm-agent/v1/unprotected-data")
+    return found or []
 
 
 def refresh_backups(jobs: Jobs, stack: str) -> ProjectBackups:

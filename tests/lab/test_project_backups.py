@@ -35,13 +35,13 @@ services:
   app:
     image: postgres:15
     environment: *database
-    entrypoint: [bash, -c]
+    entrypoint: [sh, -c]
     init: true
     restart: always
     command:
       - |
         while sleep 0.02; do
-          name=$$EPOCHREALTIME; echo > /files/$$name; echo > /thumbs/$$name; echo > /cache/$$name
+          name=$$(date +%s)-$$((n += 1)); echo > /files/$$name; echo > /thumbs/$$name; echo > /cache/$$name
           echo "insert into uploads values ('$$name');"
         done | psql -q -v ON_ERROR_STOP=1
     volumes: [files:/files, /srv/thumbs:/thumbs, /srv/cache:/cache, {type: tmpfs, target: /var/lib/postgresql/data}]

@@ -156,9 +156,11 @@ def _try_as(grant: Grant | None, tx: Tx, change: Proposal, gossip_port: int) -> 
 
 
 def _omit_ids(view: Reader, spec: ServiceSpec) -> ServiceSpec:
-    """Return the spec with only what it refers to by name. A refusal must not reveal the name behind an id."""
+    """Return the spec with only its own networks and what it names. A refusal must not reveal the name of an id."""
 
-    def is_id(target: str) -> bool:
+    def is_foreign_id(target: str) -> bool:
+        if (network := view.get(Network, target)) and network.spec.labels.get(STACK) == spec.labels.get(STACK):
+            return False
         return view.by_name(Network, target) is None and any(it.id.startswith(target) for it in view.all(Network))
 
     task, container = spec.task_template, spec.task_template.container_spec
@@ -168,7 +170,7 @@ def _omit_ids(view: Reader, spec: ServiceSpec) -> ServiceSpec:
             secrets=[replace(it, secret_id="") for it in container.secrets],
             configs=[replace(it, config_id="") for it in container.configs],
         )
-    named = [it for it in task.networks if not is_id(it.target)]
+    named = [it for it in task.networks if not is_foreign_id(it.target)]
     return replace(spec, task_template=replace(task, container_spec=container, networks=named))
 
 

@@ -56,11 +56,14 @@ async def locate(engine: EngineHttp, folder: HostFolder, home: Path) -> Path:
     return path
 
 
-async def require_room(engine: EngineHttp, folder: HostFolder, job_folder: Path, size: int) -> None:
-    """Raise ClusterError unless the present files can be set aside, and `size` bytes can take their place."""
+async def check_restore(engine: EngineHttp, folder: HostFolder, job_folder: Path, size: int) -> None:
+    """Raise ClusterError unless the present files can be set aside, and `size` bytes can replace them."""
     path = await locate(engine, folder, job_folder)
     if not os.access(path, os.W_OK):
         raise BackupError(f"{folder.path or path} is on a read-only disk")
+    for id_, writer in (await pause.writers_of(engine, list_users(folder))).items():
+        if writer.running and writer.stack != folder.stack:  # the release stops only its own services
+            raise BackupError(f"container {id_[:12]} also writes to {folder.volume or folder.path}; stop it first")
     present = (await programs.measure(path)).size
     is_one_disk = len({(await asyncio.to_thread(it.stat)).st_dev for it in (path, job_folder)}) == 1
     room.require(job_folder, max(present, size) if is_one_disk else present)
@@ -81,6 +84,7 @@ async def install(engine: EngineHttp, folder: HostFolder, job_folder: Path, step
         (job_folder / _IS_ASIDE).touch()
         await programs.sync_disk(job_folder)
     step("replacing the files")
+    await programs.succeed("find", f"{path}/", "-type", "f", "-delete")  # rsync would need room for both versions
     await _mirror(job_folder / DATA, path)
 
 

@@ -149,7 +149,7 @@ class JobRun:
         await programs.sync_disk(self.folder)
         await self._require_only_tasks(part)
         if part.folder is not None:
-            await host_folders.require_room(self.shared.engine, part.folder, self.folder, snapshot.size)
+            await host_folders.check_restore(self.shared.engine, part.folder, self.folder, snapshot.size)
         return PartResult(volume_id=part.volume_id)
 
     async def _require_only_tasks(self, part: Part) -> None:

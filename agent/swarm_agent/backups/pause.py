@@ -19,6 +19,7 @@ from typing import Any, NamedTuple
 
 from swarm_agent.model.backup.backup_api import START_WITHIN
 from swarm_agent.model.backup.backup_labels import COMMAND, MAX_PAUSE
+from swarm_agent.model.service.depends_on import STACK
 from swarm_agent.system.engine import EngineHttp, EngineRefusal, suppress_refusal
 from swarm_agent.volumes.engine_volumes import EngineVolumes
 from swarm_agent.volumes.writers import describe_forgotten_writer
@@ -32,6 +33,7 @@ LOOK_EVERY = 0.5
 
 
 class _VolumeWriter(NamedTuple):
+    stack: str
     running: bool
     paused: bool
     started_at: str
@@ -166,12 +168,16 @@ async def writers_of(engine: EngineHttp, volumes: Collection[str]) -> dict[str, 
             with suppress_refusal(404):
                 state = (await engine.get(dict[str, Any], f"/containers/{listed['Id']}/json"))["State"]
                 starting = (state.get("Health") or {}).get("Status") == "starting"
-                found[listed["Id"]] = _VolumeWriter(state["Running"], state["Paused"], state["StartedAt"], starting)
+                stack = (listed.get("Labels") or {}).get(STACK, "")
+                found[listed["Id"]] = _VolumeWriter(
+                    stack, state["Running"], state["Paused"], state["StartedAt"], starting
+                )
     return found
 
 
 def _overlaps(mount: Mapping[str, Any], paths: Collection[str]) -> bool:
-    if mount.get("Type") != "bind":
+    """A tool that mounts the whole host is no writer of a project's data."""
+    if mount.get("Type") != "bind" or mount["Source"] == "/":
         return False
     source = Path(mount["Source"])
     return any(source.is_relative_to(path) or Path(path).is_relative_to(source) for path in paths)

@@ -117,6 +117,7 @@ async def _on_stack(key: AccessKey, usual: Handler, context: Context) -> Respons
 
 
 async def _about_backups(key: AccessKey, usual: Handler, context: Context) -> Response:
+    """Only the whole store shows which volumes are the stack's."""
     require_stack(key, context.term)
     return await usual(_unlimited(context))
 
@@ -133,7 +134,7 @@ _SPECIAL: dict[Call, Callable[[AccessKey, Handler, Context], Awaitable[Response]
     ("DELETE", _MAINTENANCE): _on_stack,
     ("GET", "/swarm-agent/v1/routes"): _routes,
     ("GET", "/swarm-agent/v1/stacks/{id}/backups"): _about_backups,
-    ("POST", "/swarm-agent/v1/stacks/{id}/backups"): _on_stack,
+    ("POST", "/swarm-agent/v1/stacks/{id}/backups"): _about_backups,
     ("GET", _VARIABLES): _on_stack,
     ("POST", _VARIABLES): _on_stack,
     ("GET", f"{_VARIABLES}/values"): _on_stack,

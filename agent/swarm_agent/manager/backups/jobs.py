@@ -241,7 +241,7 @@ def end_job(state: BackupState, now: str, error: str = "", written: Snapshot | N
         return state
     if written is None:
         return record_failure(state, outcome)
-    state = replace(state, alone_because="") if job.members else state
+    state = replace(state, recover_from="", alone_because="" if job.members else state.alone_because)
     if job.cause is BackupCause.MANUAL and state.retry_at and state.covered_to < state.scheduled_to:
         return replace(state, last=written, failure=outcome if error else None)  # the schedule still gets its backup
     covered = max(state.covered_to, job.started_at)

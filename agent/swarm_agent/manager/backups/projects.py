@@ -23,6 +23,7 @@ from swarm_agent.model.backup.backups import (
 from swarm_agent.model.errors import Conflict
 from swarm_agent.model.ids import new_id
 from swarm_agent.model.levels import V0_11
+from swarm_agent.model.objects import Node
 from swarm_agent.model.stack.deployments import Deployment, DeploymentResult
 from swarm_agent.model.volume.volumes import Volume, VolumeState
 from swarm_agent.store.tx import Tx
@@ -104,8 +105,11 @@ def start_preparation(tx: Tx, members: Iterable[Volume], rng: random.Random) -> 
 
 
 def list_sets(view: Reader, stack: str, uses: Uses) -> list[dict[str, Snapshot]]:
-    """Return the stack's complete backups that can be read now, the newest first, each by its volumes' names."""
-    subjects, by_job = list_subjects(view, stack, uses), dict[str, dict[str, Snapshot]]()
+    """Return the stack's complete backups that can be read now, the newest first, each by its volumes' names.
+
+    A folder of a host that has left the cluster counts as removed."""
+    hosts, by_job = {node.description.hostname for node in view.all(Node)}, dict[str, dict[str, Snapshot]]()
+    subjects = [it for it in list_subjects(view, stack, uses) if not it[0].folder or it[0].folder.hostname in hosts]
     for state, volume in subjects:
         for snapshot in findings.list_readable_backups(view, state, volume):
             by_job.setdefault(snapshot.job, {}).setdefault(volume.name, snapshot)

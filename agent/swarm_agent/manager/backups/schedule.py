@@ -55,6 +55,12 @@ def _leads_project(view: Reader, state: BackupState, members: list[Volume], now:
     return _find_cause(state, now) is BackupCause.SCHEDULED and _measure_period(state, now) >= min(longest, DAILY)
 
 
+def _follows(view: Reader, volume: Volume, leading: BackupState, now: str) -> bool:
+    """Return whether the volume is saved with the leading one, because its own schedule is not off or much rarer."""
+    state = view.get(BackupState, volume.id)
+    return state is None or 0 < _measure_period(state, now) <= max(_measure_period(leading, now), 2 * DAILY)
+
+
 def start_due_backup(tx: Tx, volume: Volume, uses: projects.Uses, rng: random.Random) -> None:
     """Start the volume's scheduled or automatic backup. Missed times give one backup. Raises ClusterError."""
     state, use = jobs.require_state(tx, volume), uses[volume.name]
@@ -62,6 +68,7 @@ def start_due_backup(tx: Tx, volume: Volume, uses: projects.Uses, rng: random.Ra
         return
     members = projects.list_members(tx, use.stack, uses) if use.stack and levels.current(tx) >= V0_11 else []
     is_of_project = volume in members and _leads_project(tx, state, members, tx.now)
+    members = [member for member in members if _follows(tx, member, state, tx.now)]
     is_last_attempt = not _is_scheduled(state, tx.now) and state.failures >= jobs.ATTEMPTS - 1
     has_others = any(member.name not in use.together for member in members)
     if is_of_project and tx.find(Release, open=use.stack):  # its data may be between two versions

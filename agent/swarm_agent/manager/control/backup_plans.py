@@ -69,7 +69,9 @@ def _is_external(view: Reader, name: str) -> bool:
 
 
 def _find_stack(owners: Owners, spec: ServiceSpec, volume: str) -> str:
-    return owners.volume(volume) or stack_in(spec.labels)
+    """A volume of no stack belongs to the project that writes to it, but not to one that only reads it."""
+    is_writer = any(not mount.read_only for mount in find_mounts(spec, volume))
+    return owners.volume(volume) or (stack_in(spec.labels) if is_writer else "")
 
 
 def list_folders(view: Reader, setting: DefaultBackups | None) -> dict[str, Coverage]:
@@ -88,8 +90,11 @@ def list_folders(view: Reader, setting: DefaultBackups | None) -> dict[str, Cove
         folders = {it.name: it for mount in mounts for it in folder_plans.list_folders(view, service, mount)}
         for name, folder in folders.items():
             is_own = not folder.volume or (owners.volume(folder.volume) or stack) == stack
-            if is_own and not view.find(Volume, volume=name):
-                found[name] = Coverage(service.id, replace(plan, command=""), (name,), stack, folder)
+            is_local = bool(folder.path) or not owners.has_driver(folder.volume)
+            if is_own and is_local and not view.find(Volume, volume=name):
+                has_own_keep = backup_labels.KEEP in service.spec.labels
+                continued = plan if own else default_plans.continue_plan(view, plan, name, has_own_keep=has_own_keep)
+                found[name] = Coverage(service.id, replace(continued, command=""), (name,), stack, folder)
     return found
 
 
@@ -246,6 +251,11 @@ def check_service(view: Reader, spec: ServiceSpec, stored: ServiceSpec | None = 
         return
     if stored is not None and not volume_labels.is_managed(stored.labels) and labels == _ours(stored):
         return
+    is_off = backup_labels.is_off(spec.labels.get(backup_labels.SCHEDULE, ""))
+    if is_off or (not volume_labels.is_managed(spec.labels) and labels.keys() != {backup_labels.DEFAULT}):
+        levels.require(
+            view, V0_11, "the schedule off" if is_off else "a backup without the label swarm.volumes=managed"
+        )
     with refusing():
         if backup_labels.adjusts_default(spec.labels):
             _check_adjustment(view, spec, stored)

@@ -10,7 +10,7 @@ from functools import cached_property
 from msgspec.structs import replace
 
 from swarm_agent.model.backup import backup_labels
-from swarm_agent.model.backup.backups import CLUSTER, BackupPlan, BackupState
+from swarm_agent.model.backup.backups import CLUSTER, BackupPlan, BackupState, identify_folder
 from swarm_agent.model.backup.default_backups import ZONE_DEFAULT, DefaultBackups
 from swarm_agent.model.objects import Secret, Service
 from swarm_agent.model.service.runs import stack_in
@@ -86,7 +86,8 @@ class Defaults:
 
 def find_state(view: Reader, name: str) -> BackupState | None:
     """Return the state of a volume that has backups in the repository `cluster`."""
-    states = (view.get(BackupState, volume.id) for volume in view.find(Volume, volume=name))
+    ids = [volume.id for volume in view.find(Volume, volume=name)] or [identify_folder(name)]
+    states = (view.get(BackupState, id_) for id_ in ids)
     return next((it for it in states if it and it.plan.repository == CLUSTER and (it.last or it.snapshots)), None)
 
 

@@ -9,7 +9,7 @@ import re
 from collections.abc import Iterator
 from pathlib import PurePosixPath
 
-from swarm_agent.manager.predicates import is_live
+from swarm_agent.manager.predicates import is_live, node_is_lost
 from swarm_agent.model.backup.backups import BackupPlan, BackupState, HostFolder, mark_member
 from swarm_agent.model.objects import Node, Service, Task
 from swarm_agent.model.service.runs import stack_in
@@ -33,12 +33,17 @@ def read_bound_path(mount: Mount) -> str:
     return device if is_bound and device.startswith("/") else ""
 
 
+def _is_data(path: str) -> bool:
+    is_system = volume_labels.is_on_every_host(path) or PurePosixPath("/var/lib/docker").is_relative_to(path)
+    return bool(path) and not is_system
+
+
 def list_folder_mounts(service: Service, plan: BackupPlan) -> list[Mount]:
     """Return the writable mounts that the plan asks for, unless the service has them as managed volumes."""
     spec, found = service.spec, []
     plain = [] if volume_labels.is_managed(spec.labels) else volume_labels.local_mounts(spec.task_template)
     for mount in (it for it in spec.task_template.container.mounts if not it.read_only):
-        is_local_volume = mount in plain or (mount.type == "volume" and read_bound_path(mount))
+        is_local_volume = mount in plain or (mount.type == "volume" and _is_data(read_bound_path(mount)))
         is_listed = not plan.targets or mount.target in plan.targets or bool(plan.command)
         if mount.target in plan.paths if mount.type == "bind" else is_local_volume and is_listed:
             found.append(mount)
@@ -46,9 +51,9 @@ def list_folder_mounts(service: Service, plan: BackupPlan) -> list[Mount]:
 
 
 def list_folders(view: Reader, service: Service, mount: Mount) -> Iterator[HostFolder]:
-    """Yield a mount's data on each host with a task. While a task lacks a host, the known folders count too."""
+    """Yield a mount's data on each host with a task. While a task lacks a host, the last folders count too."""
     stack, tasks = stack_in(service.spec.labels), [it for it in view.find(Task, service_id=service.id) if is_live(it)]
-    known = [state.folder for state in view.find(BackupState, folder=f"/{stack}") if state.folder is not None]
+    known = [(state.folder, state) for state in view.find(BackupState, folder=f"/{stack}") if state.folder is not None]
     path = str(PurePosixPath(read_bound_path(mount))) if read_bound_path(mount) else ""
     volumes = set()
     for task in tasks or [Task(slot=1)]:
@@ -58,10 +63,11 @@ def list_folders(view: Reader, service: Service, mount: Mount) -> Iterator[HostF
         volumes.add(volume)
         if (node := view.get(Node, task.node_id)) is not None:
             folder = _describe_folder(stack, volume, path, node)
-            if task.container_id or any(it.name == folder.name for it in known):  # else it may not exist yet
+            if task.container_id or any(it.name == folder.name for it, _ in known):  # else it may not exist yet
                 yield folder
     if not tasks or not all(task.node_id for task in tasks):
-        yield from (it for it in known if it.volume in volumes and it.path == path)
+        last = (it for it, state in known if state.plan.schedule and not node_is_lost(view.get(Node, it.node_id)))
+        yield from (folder for folder in last if folder.volume in volumes and folder.path == path)
 
 
 def _describe_folder(stack: str, volume: str, path: str, node: Node) -> HostFolder:

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from swarm_agent.manager import history
 from swarm_agent.manager.backups import cluster_state, jobs, projects, set_restores
 from swarm_agent.manager.volumes import records as volume_records
-from swarm_agent.model.backup.backup_api import INTERRUPTED, START_WITHIN, Started
+from swarm_agent.model.backup.backup_api import INTERRUPTED, START_WITHIN
 from swarm_agent.model.backup.backups import BackupState, JobAction, JobOutcome
 from swarm_agent.model.errors import ClusterError, Conflict
 from swarm_agent.model.stack.deployments import DeploymentBackup
@@ -20,7 +20,7 @@ from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
 
 from . import records
-from .look import Errand, Look, StepFailed, act, store_mark
+from .look import Errand, Look, StepFailed, store_mark
 
 TRIES = 3  # of a backup
 
@@ -88,17 +88,16 @@ def _await_backup(look: Look, stored: ReleaseStep) -> Errand:
 
 
 def _start_backup(tx: Tx, look: Look, stored: ReleaseStep) -> None:
-    stack = look.release.stack
-
-    def start(own: Tx) -> Started:
-        """The client leaves out a dump whose service does not run."""
-        uses = cluster_state.list_coverages(own)
-        members = [it for it in projects.list_members(own, stack, uses) if not uses[it.name].plan.command]
-        named = (cluster_state.find_subject(own, name) for name in stored.step.volumes)
-        members += [volume for volume in named if volume not in members]
-        return projects.start_backup(own, stack, members, uses, look.around.rng, before=look.release.number)
-
-    started = act(tx, look, start)
+    """It needs no rights, because it saves only the stack's data. The client names no dump whose service is down."""
+    stack, uses = look.release.stack, cluster_state.list_coverages(tx)
+    present = projects.list_members(tx, stack, uses)
+    known = {it.name: it for it in (*(volume for _, volume in projects.list_subjects(tx, stack, uses)), *present)}
+    if missing := [name for name in stored.step.volumes if cluster_state.get_subject_by_name(tx, name) is None]:
+        raise Conflict(f"volume {missing[0]} is not managed, or was removed")
+    names = {volume.name for volume in present if not uses[volume.name].plan.command}.union(stored.step.volumes)
+    if not (members := [volume for name, volume in sorted(known.items()) if name in names]):
+        raise Conflict(f"stack {stack} has no data with backups")
+    started = projects.start_backup(tx, stack, members, uses, look.around.rng, before=look.release.number)
     _note_backups(tx, look, replace(stored, mark=Mark.BEGUN, jobs=dict.fromkeys(started.volumes, started.job)), {})
 
 

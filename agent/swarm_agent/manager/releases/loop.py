@@ -151,7 +151,8 @@ class _ReleaseDriver(BackgroundLoop):
 
     async def _carry_out(self, look: Look, decision: NextMove) -> None:
         memory = look.memory
-        if decision.news is not None and (decision.steps or self._is_worth_publishing(look.release, decision.news)):
+        has_new_steps = not decision.steps.keys() <= memory.refusals.keys()  # each write wakes the driver
+        if decision.news is not None and (has_new_steps or self._is_worth_publishing(look.release, decision.news)):
             news = replace(decision.news, waited=dict(memory.stopwatch.waited))
             publication = [self._store.update(partial(records.save, release=news))]
             self._published_at = self._now()

@@ -75,8 +75,12 @@ def read_repository(text: str) -> str:
     return place
 
 
+def is_off(schedule: str) -> bool:
+    return schedule.strip().lower() in ("off", "false")  # YAML 1.1 reads a bare off as false
+
+
 def _schedule(text: str) -> str:
-    if text.strip().lower() in ("off", "false"):  # YAML 1.1 reads a bare off as false
+    if is_off(text):
         return ""
     Schedule.parse(text)
     return text.strip()

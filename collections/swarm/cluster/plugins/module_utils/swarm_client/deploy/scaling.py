@@ -15,6 +15,7 @@ from ..resources.service_values import mode_of
 from ..resources.stack_successors import find_shared_data
 from ..rules.findings import Finding
 from ..rules.job_labels import CRON, ON_DEMAND
+from ..rules.stopped_specs import without_stop
 from . import progress
 from .changes import DEPENDENCY, INVALID, TWO_WRITERS, UNSHARED, DeclareService, Plan
 from .data.backup_plans import BACKUPS, COMMAND
@@ -85,7 +86,9 @@ def plan_scale(state: State, counts: Mapping[str, int], deployed: Specs) -> Plan
         elif count != present:
             # A newer version's failed migration must not hold back the version that was deployed.
             is_deployed = spec["TaskTemplate"] == template_of(deployed.get(short))
-            wanted = drop_job_dependencies(copy.deepcopy(spec), failed if is_deployed and count > present else set())
+            wanted = drop_job_dependencies(
+                copy.deepcopy(without_stop(spec)), failed if is_deployed and count > present else set()
+            )
             set_replicas(wanted, count)
             plan.changes.append(
                 DeclareService(short, name, wanted, service, {"replicas": present}, {"replicas": count})

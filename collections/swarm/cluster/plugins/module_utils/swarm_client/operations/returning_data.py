@@ -29,7 +29,7 @@ from ..resources import project_backups
 from ..resources.backup_jobs import ID, Jobs
 from ..resources.origins import Entry
 from ..rules.job_labels import CRON
-from ..rules.stopped_specs import make_stopped
+from ..rules.stopped_specs import make_stopped, without_stop
 from ..rules.words import format_age, format_count, format_stamp
 
 
@@ -82,6 +82,8 @@ class DataRestore:
         if staying:
             yield f"Warning: the backup lacks {', '.join(dict.fromkeys(staying))}, so that data stays as it is now."
         if backup["Removed"]:
+            former = [it["Name"] for it in volumes if it["IsFolder"] and not it["IsCovered"] and it not in restored]
+            yield from (f"`swarm volume files {name}` shows the backups of a former folder." for name in former)
             yield f"Warning: the backup also had {format_count(backup['Removed'], 'volume')} removed since."
         if self.stops:
             yield f"These services stop until the data is back: {', '.join(sorted(it.short for it in self.stops))}."
@@ -108,7 +110,7 @@ def _plan_stops(state: State) -> list[DeclareService]:
     specs, lasting = collect_specs(state), {}
     for short, spec in specs.items():
         is_job = CRON in labels_of(spec) or is_one_shot(state.services[spec["Name"]], state)
-        if not is_job and read_replicas(spec) != 0:
+        if not is_job and read_replicas(without_stop(spec)) != 0:
             lasting[short] = spec
     return [
         DeclareService(short, spec["Name"], make_stopped(spec), state.services[spec["Name"]], {}, {})

@@ -68,6 +68,7 @@ from ..resources.service import Services, stays_on_registry
 from ..resources.stack_variables import list_variables, read_variables
 from ..rules.findings import Consent, Finding
 from ..rules.remedies import Action
+from ..rules.stopped_specs import without_stop
 from . import returning_data
 
 
@@ -243,7 +244,7 @@ class StackRollback:
             plan = self._plan_services(replace(self._state, all_services=cast(list[Service], services)))
             plan.confidential = self._plan.confidential
             left = [it for it in stops if it.short not in plan.services and it.name not in plan.removed_services]
-            plan.changes += [replace(it, spec=spec_of(it.current)) for it in left]
+            plan.changes += [replace(it, spec=without_stop(spec_of(it.current))) for it in left]
         terms: ReleaseTerms = {
             "Timeout": self._options.timeout,
             "MayUndo": self._options.number is None and not self._options.with_data,

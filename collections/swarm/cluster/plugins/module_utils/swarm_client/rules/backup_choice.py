@@ -22,7 +22,7 @@ NEWEST = ("", "latest", "newest")
 OTHER_IDS = "; a backup has a different id in the off-site copy, so select the backup by its time"
 SHORTEST_ID = 4  # characters
 LAST_NIGHT = ("yesterday", "last night")
-MORNING = 6  # the hour after the last nightly backup
+NIGHT_ENDS, MORNING = 5, 7  # hours; a cluster's night may be that of a time zone a little further west
 
 
 class Listed(Protocol):
@@ -53,8 +53,8 @@ def read_time(term: str, now: float) -> datetime | None:
         return None
     if " ".join(term.lower().split()) in LAST_NIGHT:
         morning = datetime.fromtimestamp(now).replace(hour=MORNING, minute=0, second=0, microsecond=0)
-        if morning.timestamp() <= now:
-            return datetime.fromtimestamp(morning.timestamp() - 1).astimezone()
+        if morning.replace(hour=NIGHT_ENDS).timestamp() <= now:
+            return datetime.fromtimestamp(min(morning.timestamp() - 1, int(now))).astimezone()
         term = "yesterday"
     try:
         typed = parse_time(term, now)

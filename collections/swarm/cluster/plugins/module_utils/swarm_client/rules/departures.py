@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence, Sized
+from collections.abc import Sequence
 from typing import Protocol, TypeVar
 
 
@@ -33,10 +33,6 @@ class Recorded(Protocol):
     def repeats(self) -> Sequence[int]:
         """Return the deployments with the same services whose place it has taken."""
 
-    @property
-    def backups(self) -> Sized:
-        """Return the backups that it has made."""
-
 
 R = TypeVar("R", bound=Recorded)
 
@@ -44,15 +40,15 @@ R = TypeVar("R", bound=Recorded)
 def find_departure(history: Sequence[R], target: Recorded) -> R | None:
     """Return the release that has last taken the stack away from a kept deployment; None if there is none.
 
-    After a release that has wholly gone back, users have written on the old version again. So it counts only if it has
-    a backup, and until the next release leaves. `history` begins with the oldest entry."""
+    After a release that has wholly gone back, users have written on the old version again. So it counts only until
+    the next release. `history` begins with the oldest entry."""
     same = {target.number, *target.repeats}
     departure, is_home = None, True
     for entry in (it for it in history if it.number > min(same) and it.result != "removed"):
         if entry.number in same or (entry.restores in same and entry.result == "succeeded"):
             is_home = True
         elif is_home and entry.undone:
-            departure = entry if entry.backups else departure
+            departure = departure if entry.restores else entry
         elif is_home and entry.restores not in same:
             departure, is_home = entry, False
     return departure

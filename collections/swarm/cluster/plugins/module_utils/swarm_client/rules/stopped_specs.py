@@ -7,26 +7,30 @@ import copy
 from ..api.parts import constraints_of
 from ..api.schema import ServiceSpec
 
-NOWHERE = "node.id==stopped-for-a-restore"
+NOWHERE = "node.id==stopped-for-a-restore-of-"
+"""No node meets this constraint. It ends with the number of replicas, so a repeated restore can start them again."""
 
 
 def make_stopped(spec: ServiceSpec) -> ServiceSpec:
-    """Return a spec without tasks. A global service gets a constraint that no node meets."""
-    stopped = copy.deepcopy(without_stop(spec))
-    if "Global" not in spec.get("Mode", {}):
-        stopped.setdefault("Mode", {}).setdefault("Replicated", {})["Replicas"] = 0
-    else:
-        stopped["TaskTemplate"].setdefault("Placement", {}).setdefault("Constraints", []).append(NOWHERE)
+    """Return a spec without tasks."""
+    stopped, count = copy.deepcopy(without_stop(spec)), "all"
+    if "Global" not in stopped.get("Mode", {}):
+        replicated = stopped.setdefault("Mode", {}).setdefault("Replicated", {})
+        count, replicated["Replicas"] = str(replicated.get("Replicas", 1)), 0
+    stopped["TaskTemplate"].setdefault("Placement", {}).setdefault("Constraints", []).append(f"{NOWHERE}{count}")
     return stopped
 
 
 def without_stop(spec: ServiceSpec) -> ServiceSpec:
-    """Return a global service's spec as it was before `make_stopped`."""
-    if NOWHERE not in constraints_of(spec):
+    """Return a spec as it was before `make_stopped`."""
+    stop = next((text for text in constraints_of(spec) if text.startswith(NOWHERE)), "")
+    if not stop:
         return spec
-    running = copy.deepcopy(spec)
+    running, count = copy.deepcopy(spec), stop.removeprefix(NOWHERE)
     placement = running["TaskTemplate"]["Placement"]
-    placement["Constraints"].remove(NOWHERE)
+    placement["Constraints"].remove(stop)
     if not placement["Constraints"]:
         del placement["Constraints"]
+    if count.isdecimal():
+        running["Mode"]["Replicated"]["Replicas"] = int(count)
     return running

@@ -36,6 +36,7 @@ services:
     image: postgres:15
     environment: *database
     entrypoint: [sh, -c]
+    user: "0"
     init: true
     restart: always
     command:

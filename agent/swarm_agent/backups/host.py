@@ -148,7 +148,8 @@ class HostBackups:
             await self._undo(folder)
             with _count_start(folder):
                 if part.job.committed and part.folder is not None:
-                    await host_folders.install(self._shared.engine, part.folder, folder, lambda text: note(step=text))
+                    async with self._shared.copying:  # two folders may overlap
+                        await host_folders.install(self._shared.engine, part.folder, folder, lambda it: note(step=it))
                     results = [PartResult(volume_id=part.volume_id)]
                 else:
                     results = await JobRun(self._shared, order, folder, lambda text: note(step=text), meeting).run()

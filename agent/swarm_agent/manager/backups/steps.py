@@ -68,6 +68,8 @@ def apply_labels(state: BackupState | None, volume: Volume, use: plans.Coverage 
     if use is not None and use.folder is not None:  # a new host of that name is not taken for the one with the data
         node_id = state.folder.node_id if state.folder is not None and state.last else use.folder.node_id
         state = replace(state, folder=replace(use.folder, node_id=node_id))
+    elif state.folder is not None:
+        state = replace(state, folder=replace(state.folder, is_left=True))
     plan = use.plan if use is not None else replace(state.plan, schedule="")
     series = f"{volume.id}-{volume.emptied}" if volume.emptied else volume.id
     series = state.series if volume.id == STATE else series

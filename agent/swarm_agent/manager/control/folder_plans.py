@@ -53,7 +53,7 @@ def list_folder_mounts(service: Service, plan: BackupPlan) -> list[Mount]:
 def list_folders(view: Reader, service: Service, mount: Mount) -> Iterator[HostFolder]:
     """Yield a mount's data on each host with a task. While a task lacks a host, the last folders count too."""
     stack, tasks = stack_in(service.spec.labels), [it for it in view.find(Task, service_id=service.id) if is_live(it)]
-    known = [(state.folder, state) for state in view.find(BackupState, folder=f"/{stack}") if state.folder is not None]
+    known = [state.folder for state in view.find(BackupState, folder=f"/{stack}") if state.folder is not None]
     path = str(PurePosixPath(read_bound_path(mount))) if read_bound_path(mount) else ""
     volumes = set()
     for task in tasks or [Task(slot=1)]:
@@ -63,10 +63,10 @@ def list_folders(view: Reader, service: Service, mount: Mount) -> Iterator[HostF
         volumes.add(volume)
         if (node := view.get(Node, task.node_id)) is not None:
             folder = _describe_folder(stack, volume, path, node)
-            if task.container_id or any(it.name == folder.name for it, _ in known):  # else it may not exist yet
+            if task.container_id or any(it.name == folder.name for it in known):  # else it may not exist yet
                 yield folder
     if not tasks or not all(task.node_id for task in tasks):
-        last = (it for it, state in known if state.plan.schedule and not node_is_lost(view.get(Node, it.node_id)))
+        last = (it for it in known if not it.is_left and not node_is_lost(view.get(Node, it.node_id)))
         yield from (folder for folder in last if folder.volume in volumes and folder.path == path)
 
 

@@ -184,6 +184,7 @@ class HostFolder(Object, frozen=True):
     path: str = ""
     hostname: str = always(str)
     node_id: str = always(str)  # it stays when the host is replaced, until the new one has got the data
+    is_left: bool = False  # no service has it backed up any more
 
     @property
     def id(self) -> str:

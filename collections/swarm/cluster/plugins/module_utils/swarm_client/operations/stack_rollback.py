@@ -203,6 +203,7 @@ class StackRollback:
         else:
             plan.notes.remove(NO_DATA_CHANGES)
             plan.notes += self._restore.describe()
+            plan.notes += returning_data.describe_first_attempt(state, self.entry, self._restore)
 
     def _check_databases(self, plan: Plan) -> None:
         restored = self._restore.volumes if self._restore is not None else []

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Sequence, Sized
 from typing import Protocol, TypeVar
 
 
@@ -33,6 +33,10 @@ class Recorded(Protocol):
     def repeats(self) -> Sequence[int]:
         """Return the deployments with the same services whose place it has taken."""
 
+    @property
+    def backups(self) -> Sized:
+        """Return the backups that it has made."""
+
 
 R = TypeVar("R", bound=Recorded)
 
@@ -54,7 +58,13 @@ def find_departure(history: Sequence[R], target: Recorded) -> R | None:
     return departure
 
 
+def find_first_attempt(history: Sequence[R], target: Recorded) -> R | None:
+    """Return the first release with a backup after a kept deployment. Its migration may have done unnoticed harm."""
+    return next((entry for entry in history if entry.number > target.number and entry.backups), None)
+
+
 def list_departures(history: Sequence[R]) -> list[R]:
-    """Return the departure from each kept deployment that has one."""
-    found = (find_departure(history, entry) for entry in history if entry.kept)
+    """Return the releases whose backups must stay: the departure from each kept deployment, and the first attempt."""
+    kept = [entry for entry in history if entry.kept]
+    found = [find(history, entry) for entry in kept for find in (find_departure, find_first_attempt)]
     return [entry for entry in found if entry is not None]

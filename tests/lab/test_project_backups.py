@@ -41,11 +41,11 @@ services:
     restart: always
     command:
       - |
-        while sleep 0.02; do
+        trap exit TERM; while sleep 0.02; do
           name=$$(date +%s)-$$((n += 1)); echo > /files/$$name; echo > /thumbs/$$name; echo > /cache/$$name
           echo "insert into uploads values ('$$name');"
-        done | psql -q -v ON_ERROR_STOP=1
-    volumes: [files:/files, /srv/thumbs:/thumbs, /srv/cache:/cache, {type: tmpfs, target: /var/lib/postgresql/data}]
+        done | psql -q -v ON_ERROR_STOP=1 & wait $$!
+    volumes: [files:/files, /home/thumbs:/thumbs, /srv/cache:/cache, {type: tmpfs, target: /var/lib/postgresql/data}]
     depends_on: {migrate: {condition: service_completed_successfully}}
     deploy:
       placement: {constraints: [node.hostname==host3]}
@@ -68,7 +68,7 @@ def shop(lab, tmp_path_factory):
     postgres.build(manager, home / "image")
     shop = deploying.RemoteProject(manager, home / "shop", deploying.laptop(lab, home, manager) | {"HOME": str(home)})
     shop.write("compose.yaml", FILE)
-    lab.host("host3").exec("mkdir -p /srv/thumbs /srv/cache")
+    lab.host("host3").exec("mkdir -p /home/thumbs /srv/cache")  # the agent's sandbox hides /home
     shop.type("swarm backup on --yes")
     shop.deploy()
     return shop
@@ -85,7 +85,7 @@ def read_rows(shop):
 def require_files(lab, shop):
     """Return the rows."""
     rows, host = read_rows(shop), lab.host("host3")
-    for folder in ("/var/lib/docker/volumes/shop_files/_data", "/srv/thumbs"):
+    for folder in ("/var/lib/docker/volumes/shop_files/_data", "/home/thumbs"):
         assert rows and not rows - set(host.exec("ls", folder).lines)
     return rows
 
@@ -94,7 +94,7 @@ def restore(lab, shop, command):
     """Run a command that must discard the newest row."""
     newest = eventually(lambda: max(read_rows(shop)))
     output = shop.type(f"swarm {command} --yes")
-    assert newest not in require_files(lab, shop) and newest not in lab.host("host3").exec("ls /srv/thumbs").lines
+    assert newest not in require_files(lab, shop) and newest not in lab.host("host3").exec("ls /home/thumbs").lines
     return output
 
 

@@ -30,6 +30,9 @@ from . import pause, room
 from .errors import BackupError, Disturbed
 from .meeting import Alone, Meeting
 
+HOST_ROOT = Path("/proc/1/root")
+"""The host's files as containers get them. The agent's sandbox hides some, such as /home and /tmp."""
+
 ATTEMPTS = 3
 PATIENCE = 5.0  # seconds for which a host keeps its containers paused for the sake of the other hosts
 FRESH = 1.0  # seconds that a host may wait for the others without copying again
@@ -67,8 +70,15 @@ class FolderCopy:
     async def _carry(self, run: rsync.Run) -> Outcome:
         if run.unlink:
             await rsync.unlink_shared(self.target)
-        arguments = [programs.require("rsync"), *run.arguments, f"{self.source}/", str(self.target)]
-        return await programs.run("setpriv", "--pdeathsig", "TERM", *arguments, stdin=run.stdin)
+        return await run_rsync(self.source, self.target, run)
+
+
+async def run_rsync(source: Path, target: Path, run: rsync.Run) -> Outcome:
+    """Copy on this host. A newer rsync resolves links itself, and would take HOST_ROOT for the agent's own root."""
+    within = ["chroot", str(HOST_ROOT)] if HOST_ROOT in (*source.parents, *target.parents) else []
+    folders = [f"{str(folder).removeprefix(str(HOST_ROOT))}/" for folder in (source, target)]
+    arguments = [*within, programs.require("rsync"), *run.arguments, *folders]
+    return await programs.run("setpriv", "--pdeathsig", "TERM", *arguments, stdin=run.stdin)
 
 
 @dataclass(frozen=True)

@@ -17,11 +17,9 @@ from swarm_agent.system.engine import EngineHttp, suppress_refusal
 from swarm_agent.volumes import programs, rsync
 
 from . import pause, room
+from .copies import HOST_ROOT, run_rsync
 from .errors import BackupError
 from .restic import DATA
-
-HOST_ROOT = Path("/proc/1/root")
-"""The host's files as containers get them. The agent's sandbox hides some, such as /home and /tmp."""
 
 _IS_ASIDE = "set-aside"  # in the job's folder
 WRITERS_WITHIN = 600.0  # seconds for a scheduled job's container to end
@@ -98,8 +96,7 @@ async def _await_writers(engine: EngineHttp, folder: HostFolder, step: Callable[
 
 
 async def _mirror(source: Path, target: Path) -> None:
-    options = [*rsync.TREE.arguments, "--ignore-times", "--force"]
-    outcome = await programs.run("setpriv", "--pdeathsig", "TERM", "rsync", *options, f"{source}/", f"{target}/")
+    outcome = await run_rsync(source, target, rsync.Run((*rsync.TREE.options, "--ignore-times", "--force")))
     if reason := rsync.failure(outcome, final=True):
         raise BackupError(f"cannot copy {source} to {target}: {reason}")
     await programs.sync_disk(target)

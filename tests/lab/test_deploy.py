@@ -1,6 +1,7 @@
 """`swarm deploy` takes a project that was written for `docker compose up` through its life on three hosts."""
 
 import json
+import re
 import signal
 import socket
 import threading
@@ -151,8 +152,9 @@ def test_a_compose_project_is_deployed_and_updated(lab, manager, laptop, tmp_pat
     output = deploy(project, laptop)
     assert "+ backup of shop_data (before migrate)" in output and "schema 3" in page(manager)
     [backup] = json.loads(other.type("swarm -p shop history --json"))[-1]["Backups"]
-    restore = f"swarm volume restore shop_data {backup['Snapshot']['ID'][:8]}"
-    assert f"`{restore}`" in other.type("swarm -p shop rollback --yes")
+    advice = other.type("swarm -p shop rollback --yes")
+    assert f"backup {backup['Job'][:8]} of shop_data" in advice
+    [restore] = set(re.findall(r"`(swarm rollback -p shop \d+ --with-data)`", advice))
     other.type(f"{restore} --yes")
     eventually(lambda: page(manager) == migrated)
 

@@ -91,6 +91,7 @@ def test_a_peak_between_two_samples_gives_advice_and_fails_no_check(shop):
     eventually(lambda: read_stats(shop)["Services"][0]["CPU"] is not None, timeout=60)
     allocate(shop, 225 * MIB, 0)
     eventually(lambda: read_stats(shop)["Services"][0]["Peak"] > 225 * MIB, timeout=60)
+    shop.type("swarm backup off --yes")  # data without backups is a problem until the owner decides
     eventually(lambda: "no problems" in shop.type("swarm status"), timeout=120)
     assert "advice: a task of shop_web has reached 2" in shop.type("swarm status --check")
 

@@ -102,7 +102,7 @@ def test_good_versions_arrive_and_no_bad_one_is_tried_twice(lab, wiki):
         elif version in CONVERSIONS:
             [command] = re.findall(r"`(swarm rollback -p wiki \d+ --with-data)`", told)
             assert "administrator" in wiki.job.type(f"{command} --yes", code=1)
-            assert "discards all that wiki_db has written" in wiki.admin.type(command, code=1)
+            assert "discards all that was written there" in wiki.admin.type(command, code=1)
             wiki.admin.type(f"{command} --yes")
             assert "set aside" in wiki.admin.type("swarm volume inspect wiki_data").replace("-", " ").lower()
         if version in FLAWS:

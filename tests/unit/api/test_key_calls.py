@@ -44,6 +44,17 @@ async def test_no_call_reaches_another_stack_by_name_or_id(keyed: Keyed) -> None
     assert (store.index, keyed.host.seen) == (before, [])
 
 
+async def test_a_key_lists_and_backs_up_only_its_own_project_and_restores_none(keyed: Keyed) -> None:
+    own, other = f"{API}/stacks/shop/backups", f"{API}/stacks/blog/backups"
+    status, listed = await keyed.call("GET", own)
+    assert (status, listed["Stack"]) == (200, "shop")
+    assert "has no data with backups" in (await keyed.call("POST", own, {}))[1]["message"]
+    refused = [("GET", other), ("POST", other), ("POST", f"{other}/restore"), ("POST", f"{own}/restore")]
+    for method, path in (*refused, ("GET", f"{API}/unprotected-data")):
+        assert (await keyed.call(method, path, {}))[0] == 403, path
+    assert (await keyed.call("POST", own, {}, key="watcher"))[0] == 403
+
+
 async def test_the_history_and_the_variables_name_the_key(keyed: Keyed) -> None:
     _, release = await keyed.call("POST", RELEASES, make_submission(keyed.admin, Entry={"User": "root@host1"}))
     await await_result(keyed.admin, release["ID"])

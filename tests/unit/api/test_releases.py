@@ -147,7 +147,7 @@ async def test_a_busy_stack_is_refused_and_keeps_its_history(admin):
         ({"Steps": [{"Action": "explode"}]}, "explode"),
         ({"Steps": [{"Action": "declare", "Kind": "service", "Name": "shop_api"}]}, "needs the spec of a service"),
         ({"Steps": [create_secret() | {"Kind": "config"}]}, "needs the spec of a network or secret or config"),
-        ({"Steps": [{"Action": "restore", "Kind": "volume", "Name": "shop_data"}]}, "needs its request"),
+        ({"Steps": [{"Action": "download", "Kind": "volume"}]}, "needs its request"),
         ({"Steps": [{"Action": "remove", "Kind": "volume", "Name": "shop_data"}]}, "cannot remove a volume"),
         ({"Steps": [declare(stack="blog")]}, "blog_api is not the name of a service of the stack shop"),
         ({"Steps": [declare() | {"Name": "shop_other"}]}, "another name"),
@@ -246,6 +246,7 @@ async def test_a_step_beyond_the_grant_is_refused_before_the_first_change(keyed,
         *(("remove", kind) for kind in ("service", "network", "secret", "config")),
         ("relabel", "secret"),
         ("create", "secret"),
+        ("download", "volume"),
         ("restore", "volume"),
         ("back-up", "volume"),
         ("adopt", "volume"),
@@ -262,7 +263,7 @@ async def test_a_key_changes_nothing_of_another_stack_through_a_step(keyed, admi
     step = {"Action": action, "Kind": kind, "Name": "blog_x", "Target": targets[kind]} | {
         "relabel": {"Secret": blob | {"Labels": {STACK: "shop"}}},
         "create": {"Secret": blob | {"Name": "shop_x", "Labels": {STACK: "shop"}}},
-        "restore": {"Restore": {"ReplaceGeneration": 1}},
+        "download": {"Restores": {"blog_x": {"ReplaceGeneration": 1}}},
         "back-up": {"Name": "shop_web", "Volumes": ["blog_x"], "Before": ["api"]},
     }.get(action, {})
     changed = []
@@ -276,8 +277,11 @@ async def test_a_key_changes_nothing_of_another_stack_through_a_step(keyed, admi
     assert [it for it in others if not (isinstance(it, Service) and it.spec.name == "shop_api")] == []
 
 
-async def test_a_key_restores_not_even_its_own_volume(keyed, admin):
-    step = {"Action": "restore", "Kind": "volume", "Name": "shop_data", "Restore": {"ReplaceGeneration": 1}}
+@pytest.mark.parametrize(
+    "step", [{"Action": "download", "Restores": {"shop_data": {"ReplaceGeneration": 1}}}, {"Action": "restore"}]
+)
+async def test_a_key_restores_not_even_its_own_volume(keyed, admin, step):
+    step = step | {"Kind": "volume"}
     status, answer = await keyed.call("POST", RELEASES, make_submission(admin, step))
     assert status == 403 and "administrators only" in answer["message"] and not admin.store.view().all(Release)
 

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from swarm_agent.backups import offsite, retention
 from swarm_agent.manager.control import levels
 from swarm_agent.model.backup.backup_messages import BackupReport, JobProgress, PartResult
-from swarm_agent.model.backup.backups import BackupCause, Job, JobAction, Snapshot
+from swarm_agent.model.backup.backups import BackupCause, Gate, Job, JobAction, JointPause, Snapshot
 from swarm_agent.model.times import rfc3339
 from swarm_agent.model.volume.volume_messages import DataOrigin
 from swarm_agent.model.volume.volumes import Volume, VolumeState
@@ -34,10 +34,19 @@ class PlayedCluster(Bench):
         for host in ("host1", "host2", "host3"):
             orders = [it for it in self.orders(host) if it.parts and it.parts[0].name not in self.slow]
             if orders:
+                await self._pass_gates(orders)
                 self.reports.add(host, BackupReport(jobs=[self._run(order) for order in orders]))
                 await self.loop.reconcile()
         for volume in self.store.view().find(Volume, state=VolumeState.ARRIVING):
             await self.change(Volume, volume.id, state=VolumeState.READY, origin=DataOrigin.NONE, copy_id="")
+
+    async def _pass_gates(self, orders):
+        """A host reports a backup on several hosts only when all have captured their volumes."""
+        for order in orders:
+            job = order.parts[0].job
+            if job.action is JobAction.BACKUP and job.partner_jobs and order.joint_pause is None:
+                captured = JointPause(id=order.id, gate=Gate.CAPTURED)
+                await self.store.update(lambda tx, captured=captured: tx.create(captured))
 
     def _run(self, order):
         results = [PartResult(volume_id=it.volume_id, snapshots=self.snapshots[it.name]) for it in order.parts]
@@ -53,6 +62,7 @@ class PlayedCluster(Bench):
             new = Snapshot(
                 id=hashlib.sha256((job.id + part.name).encode()).hexdigest(), time=rfc3339(self.now), job=job.id,
                 series=part.series, generation=job.generation, number=job.number, cause=cause,
+                members=job.members, deployment=job.deployment, before=job.before,
             )  # fmt: skip
             self.snapshots[part.name] = [new, *self.snapshots[part.name]]
             self.made += [new] * (part.name == "db")
@@ -61,7 +71,9 @@ class PlayedCluster(Bench):
             left = self.snapshots[part.name] = [it for it in self.snapshots[part.name] if it not in old]
             self._copy_off_site(replace(part, job=Job(action=JobAction.OFFSITE)), left)
             new = next(iter(left), None)
-            yield PartResult(volume_id=part.name, snapshot=new, snapshots=left, expired=old, expired_count=len(old))
+            yield PartResult(
+                volume_id=part.volume_id, snapshot=new, snapshots=left, expired=old, expired_count=len(old)
+            )
 
     def _copy_off_site(self, part, local):
         found = {it: {offsite.SOURCE: "here"} for it in (*local, *self.far[part.name])}

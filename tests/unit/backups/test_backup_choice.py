@@ -52,6 +52,19 @@ def test_a_time_includes_its_last_second_and_its_text_means_the_same(term, until
     assert format_zoned_time(read_time(term, NOW)) == until == format_zoned_time(read_time(until, NOW))
 
 
+@pytest.mark.parametrize("term", ["yesterday", "Last  night"])
+@pytest.mark.parametrize(
+    ("now", "until"),
+    [
+        ("2026-03-29T02:59:00Z", "2026-03-28 23:59:59 +01:00"),
+        ("2026-03-29T03:00:00Z", "2026-03-29 05:00:00 +02:00"),
+        ("2026-03-29T21:59:00Z", "2026-03-29 06:59:59 +02:00"),
+    ],
+)
+def test_yesterday_includes_last_night_once_that_is_over(term, now, until):
+    assert format_zoned_time(read_time(term, parse_stamp(now))) == until
+
+
 @pytest.mark.parametrize("term", ["yesterdy", " ", "utc", "2 hors", "14:00", "2026-02-30", "9" * 30 + " days ago"])
 def test_a_typo_or_the_future_chooses_nothing(term):
     with pytest.raises(ValueError, match=r"does not identify a backup|cannot be the time|not a valid date"):

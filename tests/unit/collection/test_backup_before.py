@@ -1,4 +1,4 @@
-"""The label swarm.backup.before, against the agent's API and the leader's loop. The tests play the volume's host."""
+"""The backup before a release, against the agent's API and the leader's loop. The tests play the volume's host."""
 
 import asyncio
 import json
@@ -24,7 +24,7 @@ from swarm_client.compose.nodes import Findings
 from swarm_client.compose.project import Request, load_project
 from swarm_client.compose.translation import translate_project
 from swarm_client.deploy import reading
-from swarm_client.deploy.data import backup_plans
+from swarm_client.deploy.data import ways_back
 from swarm_client.deploy.progress import FAILED, READY, Status
 from swarm_client.resources.origins import Entry
 from tests.unit.collection.test_history import shop  # noqa: F401
@@ -63,7 +63,7 @@ class Host:
         self.seen.append(migration and migration.spec.task_template.container_spec.image)
         new = Snapshot(
             id=f"{len(self.seen):02}" * 32, time=times.now(), dump=self.dumps, series=part.series,
-            generation=1, job=order.id, number=part.job.number,
+            generation=1, job=order.id, number=part.job.number, members=part.job.members, before=part.job.before,
         )  # fmt: skip
         old = retention.expired([new, *self.snapshots], part.plan.keep, part.spared)
         self.snapshots = [it for it in (new, *self.snapshots) if it not in old]
@@ -105,16 +105,68 @@ async def test_a_backup_comes_before_each_migration_of_data_and_the_history_lead
     assert "+ backup of shop_a (before migrate)" in await shop("deploy --dry-run") and host.seen == []
 
     output = await deploy(shop, 2)
-    assert "backup 01010101" in output and "volume shop_a before migrate" in output
+    first = host.snapshots[0].job[:8]
+    assert f"Made backup {first} of shop_a before migrate" in output
     host.dumps = True
     await deploy(shop, 3)
     assert (host.seen, migration(shop)) == (["app:1", "app:2"], "app:3")
-    assert "shop_a 01010101" in await shop("history")
+    assert first in await shop("history")
     assert [len(backups) for backups in await shop.history("Backups")] == [0, 0, 1, 1]
     assert "before migrate in deployment 3" in await shop("volume backups shop_a")
-    advice = await shop("rollback 1 --dry-run")
-    assert "`swarm volume restore shop_a 01010101`" in advice and "02020202" not in advice
+    advice = await shop("rollback 2 --dry-run")
+    assert f"backup {first}" in advice and "`swarm rollback -p shop 2 --with-data`" in advice
+    assert "02020202" not in advice
     assert "`swarm volume dump shop_a 02020202`" in (await shop("rollback --yes")).splitlines()[-1]
+
+
+def write_unlabelled(shop, **services):
+    """The database has backups, but no label asks for one before a release."""
+    labels = {"swarm.backup.repository": "/mnt/backups", "swarm.backup.password": "key"}
+    shop.write(1, {"db": {"image": "db:1", "volumes": ["a:/data"], "labels": labels}, **services})
+
+
+@pytest.mark.parametrize(
+    ("settings", "is_risky"),
+    [
+        ({"restart": "no"}, True),
+        ({"depends_on": ["db"]}, True),
+        ({"environment": {"DATABASE_URL": "postgres://app@db:5432/app"}}, True),
+        ({"command": "serve --database db"}, True),
+        ({"volumes": ["b:/files"]}, True),
+        ({"environment": {"LOG": "dbg"}}, False),
+        ({}, False),
+    ],
+)
+async def test_a_changed_tag_gets_a_backup_if_the_service_can_reach_data(shop, host, settings, is_risky):
+    write_unlabelled(shop, app={"image": "app:2", **settings})
+    await shop("deploy")
+    write_unlabelled(shop, app={"image": "app:3", **settings})
+    assert "backup of" not in await shop("deploy --dry-run --no-backup")
+    assert ("+ backup of shop_a (before app)" in await shop("deploy")) == is_risky
+    assert len(host.snapshots) == is_risky
+
+
+async def test_a_migration_needs_no_label_and_other_settings_need_no_backup(shop, host):
+    await deploy(shop, 1, before=None)
+    write(shop, 2, before=None)
+    await shop("deploy")
+    assert host.seen == ["app:1"]
+    write(shop, 3, before=None)
+    await shop("deploy --no-backup")
+    assert (host.seen, migration(shop)) == (["app:1"], "app:3")
+    for level in ("info", "debug"):
+        write_unlabelled(shop, app={"image": "app:1", "depends_on": ["db"], "environment": {"LOG": level}})
+        assert "backup of" not in await shop("deploy --prune")
+
+
+async def test_a_rollback_with_data_refuses_a_backup_that_a_later_version_has_written(shop, host):
+    await deploy(shop, 1, before=None)
+    write(shop, 2, before=None)
+    await shop("deploy --no-backup")
+    await deploy(shop, 3, before=None)
+    refusal = await shop("rollback 1 --with-data --yes", code=1)
+    assert "no backup was made before deployment 2" in refusal and "before deployment 3 has what later" in refusal
+    assert await shop.history("Number") == [1, 2, 3] and shop.spec("db").mode.replicated.replicas == 1
 
 
 async def test_a_former_backup_password_outlasts_deployments_and_down(shop, host):
@@ -150,15 +202,15 @@ async def test_the_password_of_backups_outlasts_their_labels(shop, host, verbs):
     assert "shop_key_v1" in [it.spec.name for it in shop.door.store.view().all(Secret)]
 
 
-def test_volumes_that_were_saved_together_are_restored_together():
+def test_volumes_that_release_0_10_has_saved_together_are_restored_together():
     def backup(name, id_):
         snapshot = {"ID": id_ * 8, "Time": "2030-01-01T03:00:00Z", "Dump": False, "Job": "j"}
-        return {"Volume": name, "Before": "migrate", "Snapshot": snapshot}
+        return {"Volume": name, "Job": "j", "Before": "migrate", "Snapshot": snapshot}
 
     history = [Entry(number=2, backups=(backup("data", "a"), backup("wal", "b")))]
     volumes = [{"Name": name, "Services": ["db"]} for name in ("data", "wal")]
-    advice = backup_plans.advise_data_restore(history, 1, volumes)
-    assert "`swarm volume restore data aaaaaaaa --together`" in advice[-1]
+    advice = ways_back.advise_data_restore(history, 1, volumes)
+    assert "`swarm volume restore data aaaaaaaa --together`" in advice[1]
 
 
 async def test_a_backup_stays_as_long_as_a_rollback_can_name_it(shop, host, monkeypatch):
@@ -168,23 +220,27 @@ async def test_a_backup_stays_as_long_as_a_rollback_can_name_it(shop, host, monk
         broken.setattr(
             Readiness, "compute_status", lambda _, it, *__: Status(outcomes.get(it["Spec"]["Name"], READY), "")
         )
-        assert "Made backup 01010101" in await deploy(shop, 2, code=1)
+        output = await deploy(shop, 2, code=1)
+    first = host.snapshots[0].job[:8]
+    assert f"Made backup {first}" in output
     await deploy(shop, 3)  # its backup has what the failed migration has left
-    assert "restore shop_a 01010101" in await shop("rollback --dry-run")
+    assert f"Deployment 3 made backup {host.snapshots[0].job[:8]}" in await shop("rollback --dry-run")
+    assert f"`swarm backup restore -p shop {first}`" in await shop("rollback --with-data --dry-run")
     for _ in range(2):
         await shop("volume backup shop_a")
     assert [it.id[:2] for it in host.snapshots] == ["04", "02", "01"]
     for version in range(4, 3 + KEPT):
         await deploy(shop, version)
     await shop("volume backup shop_a")
-    assert [it.id[:2] for it in host.snapshots] == ["09", "08", "07", "06", "05"]
+    assert [it.id[:2] for it in host.snapshots] == ["09", "08", "07", "06", "05", "02"]  # 02: `keep`, of the project
 
 
 async def test_a_failed_backup_stops_the_deployment_and_the_next_one_may_mend_the_labels(shop, host):
     await deploy(shop, 1)
     host.error = "the disk is full"
     output = await deploy(shop, 2, code=1)
-    assert "before migrate: the disk is full" in output and "left as they were: shop_migrate" in output
+    assert "before migrate: volume shop_a: the disk is full" in output
+    assert "left as they were: shop_migrate" in output
     assert migration(shop) == "app:1" and await shop.history("Backups") == [[], []]
     host.error = ""
     await deploy(shop, 2, repository="/mnt/other")

@@ -1,7 +1,6 @@
 """`swarm backup` and swarm_default_backups against the agent's API. tests/lab/test_updates.py makes real backups."""
 
 import json
-from types import SimpleNamespace
 
 import pytest
 from msgspec.structs import replace
@@ -11,8 +10,6 @@ from swarm_agent.model.backup.backups import BackupPlan, BackupState, Snapshot
 from swarm_agent.model.backup.default_backups import DefaultBackups
 from swarm_agent.model.objects import Node, Secret, Service
 from swarm_agent.model.service.depends_on import STACK
-from swarm_client.operations.returning_data import warn_of_other_versions
-from swarm_client.resources.origins import Entry
 from swarm_client.rules.keep_rules import describe_keep
 from tests.unit.api.keyed_kit import API, open_keyed, service
 from tests.unit.api.kit import NODE_ID
@@ -196,11 +193,3 @@ async def test_another_image_gets_existing_data_only_after_a_backup(shop, module
     (shop.folder / "compose.yaml").write_text(json.dumps({"services": services, "volumes": {"a": None}}))
     assert f"+ backup of shop_a (before {name})" in await shop("deploy --prune --dry-run")
     assert "backup of" not in await shop("deploy --prune --dry-run --no-backup")
-
-
-def test_a_backup_after_another_version_is_named():
-    backup = {"Volume": "data", "Snapshot": {"ID": "b", "Dump": False}}
-    good = Entry(number=1, kept=True, images=("app@1",))
-    for images, count in ((good.images, 0), (("app@2",), 1)):
-        history = [good, Entry(number=2, kept=True, images=images), Entry(number=3, backups=(backup,))]
-        assert len(list(warn_of_other_versions(SimpleNamespace(history=history), good, 1))) == count

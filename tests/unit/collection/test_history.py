@@ -121,8 +121,9 @@ async def test_failures_and_abandoned_stacks_are_bounded_and_push_out_nothing_go
     await shop.deploy(1)
     for stack in (*["shop"] * 2 * LISTED, *(f"branch{number}" for number in range(2 * ABANDONED))):
         await carry_out(shop.door, {"Action": "follow", "Kind": "service", "Name": f"{stack}_none"}, stack=stack)
-    assert await shop.history("Result") == ["succeeded", *["failed"] * LISTED]
-    assert shop.count(Deployment) == LISTED + 1 + ABANDONED + 1
+    assert await shop.history("Result") == ["succeeded", *["failed"] * (1 + LISTED)]
+    assert (await shop.history("Number"))[:3] == [1, 2, LISTED + 2]  # 2 has left the good one, so it is the way back
+    assert shop.count(Deployment) == LISTED + 2 + ABANDONED + 1
     assert "Restoring deployment 1" in await shop("rollback --dry-run")
 
 

@@ -120,7 +120,7 @@ def test_every_recorded_release_is_tested_and_has_every_kind(release):
     expected -= set() if LEVELS[release.name] >= V0_8 else {"end record", "log purge", "maintenance", "variable record"}
     expected -= set() if LEVELS[release.name] > V0_8 else {"preview", "preview setup", "variable expiry"}
     expected -= set() if LEVELS[release.name] >= V0_10 else {"default backups", "tag checks", "image tag"}
-    expected -= set() if LEVELS[release.name] > V0_10 else {"release", "release step"}
+    expected -= set() if LEVELS[release.name] > V0_10 else {"release", "release step", "joint pause"}
     assert expected <= {kind for kind, _ in release.objects} <= BY_NAME.keys()
 
 

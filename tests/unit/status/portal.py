@@ -2,6 +2,7 @@
 
 from msgspec.structs import replace
 
+from swarm_agent.model.backup.default_backups import DefaultBackups
 from swarm_agent.model.objects import JobStatus, Version
 from swarm_agent.model.service.depends_on import STACK
 from swarm_agent.model.service.extensions import CRON
@@ -50,6 +51,7 @@ def job(name, state=None, schedule="", node_id="n1"):
 
 def project(node_id="n1"):
     return [
+        DefaultBackups(id=DefaultBackups.ID),  # the owner has turned them off
         *running("storefront", node_id),
         *running("background_notification_worker", node_id),
         *running("postgresql-primary", node_id, f"{NAME}_postgresql_data"),

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from swarm_agent.manager.explain import ClusterFacts
 from swarm_agent.manager.volumes.unmanaged import warnings_of
+from swarm_agent.model.backup.default_backups import DefaultBackups
 from swarm_agent.model.base import encode
 from swarm_agent.model.objects import NodeStatus, Service
 from swarm_agent.model.routing.routes import HOST, PATH
@@ -39,6 +40,7 @@ class World:
         await self.put(
             *kit.router(HOST1),
             HOST2,
+            DefaultBackups(id=DefaultBackups.ID),  # its owner has turned them off
             *kit.running("db", "n2", {LABEL: MANAGED}, "rows"),
             kit.volume("rows", HOST2),
             kit.report("n2", kit.marked("rows", 5000)),
@@ -101,6 +103,14 @@ async def test_a_healthy_cluster_lists_its_volume_and_its_route(world):
     assert found['swarm_route_ready{name="shop.test",path="",service="shop"}'] == 1
     assert found['swarm_certificate_days_left{name="shop.test"}'] == 30
     assert found['swarm_certificate_lifetime_days{name="shop.test"}'] == 90
+
+
+async def test_data_without_backups_is_a_problem_until_the_owner_decides(world):
+    await world.store.update(lambda tx: tx.delete(DefaultBackups, DefaultBackups.ID))
+    [problem] = world.look().summary.problems
+    assert problem.text == "its data has no backups" and "nothing saves rows" in problem.reason
+    await world.put(DefaultBackups(id=DefaultBackups.ID))
+    assert world.look().summary.state == "ok"
 
 
 async def test_a_failed_backup_is_on_the_first_screen_until_one_succeeds(world):

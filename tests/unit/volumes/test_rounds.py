@@ -11,7 +11,7 @@ import time
 
 import pytest
 
-from swarm_agent.backups.copies import _mirror
+from swarm_agent.backups.copies import FolderCopy
 from swarm_agent.volumes import programs, rounds, rsync, scan
 from swarm_agent.volumes.rounds import Rounds
 from tests.support.volume_hosts import inventory, path_with_oldest_rsync
@@ -132,15 +132,15 @@ class Writer:
 
 async def copied(source, copy, *, around=contextlib.nullcontext, before_stop=lambda: None):
     """Make the copy, and return the runs of the stop with the names that they were given."""
-    last = []
+    last, carry = [], FolderCopy(source, copy, [])._carry
 
     async def live(run):
         with around():
-            return await _mirror(source, copy, run)
+            return await carry(run)
 
     async def stopped(run):
         last.append((run, os.pread(run.names.fileno(), 10**6, 0).split(b"\0")[:-1] if run.names else None))
-        return await _mirror(source, copy, run)
+        return await carry(run)
 
     await asyncio.sleep(2 * TICK)
     with contextlib.closing(Rounds(source)) as mirror:
@@ -156,6 +156,21 @@ async def test_the_copy_is_exact_whatever_changes_between_and_during_the_runs(fo
     writer = Writer(source, seed)
     await copied(source, copy, around=writer.running, before_stop=lambda: [writer.change() for _ in range(seed % 6)])
     assert inventory(copy) == inventory(source)
+
+
+@pytest.mark.parametrize("seed", range(SEEDS // 3))
+async def test_a_kept_copy_is_exact_again_after_each_catching_up(folders, seed):
+    source, target = folders
+    writer = Writer(source, seed)
+    with contextlib.closing(FolderCopy(source, target, [])) as copy:
+        for _backup in range(3):
+            await asyncio.sleep(2 * TICK)
+            with writer.running():
+                await copy.approach()
+            await copy.finish()
+            assert inventory(target) == inventory(source)
+            for _ in range(6):
+                writer.change()
 
 
 async def test_the_stop_reads_only_the_files_that_changed(folders, tracked):

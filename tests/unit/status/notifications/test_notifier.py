@@ -12,6 +12,7 @@ from msgspec.structs import replace
 from swarm_agent.manager.control import levels
 from swarm_agent.manager.images.tags import identify_tag
 from swarm_agent.model import times
+from swarm_agent.model.backup.default_backups import DefaultBackups
 from swarm_agent.model.image.tags import ImageTag, Sighting, TagChecks
 from swarm_agent.model.levels import CURRENT
 from swarm_agent.model.notification.notifications import AlertReceiver
@@ -126,6 +127,7 @@ async def test_a_problem_that_comes_and_goes_is_one_message(world):
 
 @story
 async def test_a_lost_host_with_its_effects_is_one_message_under_any_leader(world):
+    await world.put(DefaultBackups(id=DefaultBackups.ID))  # the owner has turned them off
     await world.put(kit.volume("data", host("c")), kit.report("c", kit.marked("data", 1)))
     await world.put(host("c", "down"), then=25)
     await world.put(*failing("db", volume="data"), then=600)

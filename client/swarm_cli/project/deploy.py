@@ -55,7 +55,11 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         metavar="TIME",
         help="with --pull: take only digests that the cluster has seen that long, such as 3d, and no failed one",
     )
-    add("--no-backup", help="make no backup before a new image; the label swarm.backup.before still applies")
+    add(
+        "--no-backup",
+        help="skip the project's backup before a migration or a new third-party image with access to data; "
+        "the label swarm.backup.before still applies",
+    )
     add("--prune", "--remove-orphans", help="remove services that are no longer in the compose files")
     either = partial(parser.add_mutually_exclusive_group().add_argument, action="store_true")
     either("--with-registry-auth", help="store your registry credentials also for public images")

@@ -97,7 +97,8 @@ REFUSED = {
     "swarm_volume": [{"name": "dat"}, {"node": "secnd"}],
 }
 OF_ONE_HOST = "agent certificate context engine export_file firewall host_facts netcheck reboot"
-OPERATIONS = "absence disk image join_token offsite quorum ready recovery restore"  # they act on hosts or repositories
+# These act on hosts or repositories.
+OPERATIONS = "absence backup disk image join_token offsite quorum ready recovery restore"
 
 
 @pytest.fixture

@@ -17,6 +17,7 @@ STRUCTURED = {
     "swarm_engine": "options",
     "swarm_export_file": "export hosts",
     "swarm_firewall": "hosts ports",
+    "swarm_default_backups": "generated_passwords",
     "swarm_host_facts": "engine_options engine_packages",
     "swarm_import": "export nodes secrets_base64",
     "swarm_netcheck": "peers data_paths absent ports candidates",

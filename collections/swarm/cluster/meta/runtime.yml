@@ -6,6 +6,8 @@ action_groups:
     - swarm_absence
     - swarm_access
     - swarm_access_info
+    - swarm_backup
+    - swarm_backup_info
     - swarm_cluster
     - swarm_config
     - swarm_config_info
@@ -51,6 +53,8 @@ plugin_routing:
     swarm_absence: {action_plugin: swarm.cluster.checked}
     swarm_access: {action_plugin: swarm.cluster.checked}
     swarm_access_info: {action_plugin: swarm.cluster.checked}
+    swarm_backup: {action_plugin: swarm.cluster.checked}
+    swarm_backup_info: {action_plugin: swarm.cluster.checked}
     swarm_certificate: {action_plugin: swarm.cluster.checked}
     swarm_cluster: {action_plugin: swarm.cluster.checked}
     swarm_config: {action_plugin: swarm.cluster.translated}

@@ -89,6 +89,14 @@ volumes:
   elements: dict
   returned: success
   sample: [{name: shop_data, hostname: host2, size: 5100000, schedule: 17 3 * * *, note: ""}]
+unprotected:
+  description:
+    - The writable mounts of all services that no backup saves, as M(swarm.cluster.swarm_backup_info) lists them.
+    - Check mode returns those that are unprotected before the change.
+  type: list
+  elements: dict
+  returned: success
+  version_added: 0.11.0
 disk_space:
   description: Sentences about the disk space that the backups need. Check mode returns them too.
   type: list
@@ -108,6 +116,7 @@ notice:
   version_added: 0.11.0
 """
 
+from dataclasses import asdict
 from typing import Any
 
 from ..module_utils.swarm_client.api.client import CONNECTION_SPEC, Client
@@ -115,6 +124,8 @@ from ..module_utils.swarm_client.api.errors import ClientError
 from ..module_utils.swarm_client.api.levels import AgentClient
 from ..module_utils.swarm_client.api.objects import inspect_cluster
 from ..module_utils.swarm_client.operations import default_backups
+from ..module_utils.swarm_client.resources.backup_summaries import summarize_unprotected
+from ..module_utils.swarm_client.resources.project_backups import list_unprotected
 from ..module_utils.swarm_client.resources.saved_passwords import STATE, VOLUMES
 from ..module_utils.swarm_module import SwarmModule
 
@@ -164,9 +175,11 @@ def declare(module: SwarmModule, client: Client) -> dict[str, Any]:
 
 def main() -> None:
     module = SwarmModule(argument_spec={**CONNECTION_SPEC, **ARGUMENTS})
-    result: dict[str, Any] = {"changed": True, "volumes": [], "disk_space": []}
+    result: dict[str, Any] = {"changed": True, "volumes": [], "unprotected": [], "disk_space": []}
+    client = AgentClient(module.params["socket"], module.params["timeout"])
     try:
-        result |= declare(module, AgentClient(module.params["socket"], module.params["timeout"]))
+        result |= declare(module, client)
+        result["unprotected"] = [asdict(mount) for mount in summarize_unprotected(list_unprotected(client))]
     except ClientError as error:
         if not (module.check_mode and error.no_cluster):
             module.fail_json(msg=error.reason)

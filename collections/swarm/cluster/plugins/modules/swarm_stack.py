@@ -52,8 +52,9 @@ options:
     version_added: 0.11.0
   with_data:
     description:
-      - With O(state=rolled_back), also restore the backups that later deployments have made, and set the newer data
-        aside. A repeated run restores nothing.
+      - With O(state=rolled_back), also give all volumes the backup from just before the release that it undoes, and set
+        the newer data aside. The module fails before any change if there is no such backup. A repeated run restores
+        nothing.
     type: bool
     default: false
     version_added: 0.11.0
@@ -169,7 +170,9 @@ options:
     version_added: 0.10.0
   no_backup:
     description:
-      - With O(mode=compose), make no backup before a new image. The label C(swarm.backup.before) still applies.
+      - With O(mode=compose), skip the backup of the whole project that a release makes before a migration, and before a
+        new third-party image with access to data. O(with_data) then cannot undo that release. The label
+        C(swarm.backup.before) still applies.
     type: bool
     default: false
     version_added: 0.10.0
@@ -280,6 +283,7 @@ options:
 seealso:
   - module: swarm.cluster.swarm_service
   - module: swarm.cluster.swarm_secret
+  - module: swarm.cluster.swarm_backup
 """
 
 EXAMPLES = r"""
@@ -383,7 +387,7 @@ urls:
     - {service: shop_web, url: "https://shop.example.com/", state: ready, problems: []}
 backups:
   description:
-    - The backups that this run has made because of the label C(swarm.backup.before).
+    - The backups that this run has made before a migration or a new image, or for the label C(swarm.backup.before).
     - Check mode names them only in RV(actions).
     - C(dump) is true if the backup is the output of a command.
   type: list

@@ -8,7 +8,8 @@ from __future__ import annotations
 
 import importlib
 
-__all__ = ["ClientError", "Cluster", "PreviewSetup", "Result", "connect"]  # pylint: disable=undefined-all-variable
+# pylint: disable-next=undefined-all-variable
+__all__ = ["Backup", "BackupList", "ClientError", "Cluster", "PreviewSetup", "Result", "connect"]
 
 
 def __getattr__(name: str) -> object:

@@ -21,12 +21,14 @@ from .deploy.desired import assemble_options
 from .deploy.outcome import Outcome
 from .deploy.progress import Status
 from .deploy.rollout.following import Follower
+from .operations import declared_backups
 from .operations.declared_rollback import declare_rollback
 from .operations.stack_cancel import cancel_release, find_cancellable
 from .operations.stack_rollback import RollbackOptions
 from .project.building import Building
 from .project.plan_text import format_origin, format_plan
 from .project.preparing import check_project_name, load_branch, load_project_with_variables, prepare_project
+from .resources.backup_summaries import Backup, BackupList
 from .resources.origins import identify_user
 from .resources.preview_setups import change_setup
 from .resources.previews import build_settings, read_login
@@ -50,6 +52,7 @@ class Result:
     urls: tuple[str, ...]
     warnings: tuple[str, ...]
     findings: tuple[dict[str, object], ...] = field(default=(), compare=False)
+    backup: Backup | None = None  # that the call has made, or has chosen for a restore
 
 
 @dataclass(frozen=True)
@@ -174,6 +177,45 @@ class Cluster:
                 follower.outcome.warnings += [] if is_undone else lines
         return _make_result(stack, release is not None, follower.outcome)
 
+    def create_backup(self, stack: str, *, dry_run: bool = False) -> Result:
+        """Back up all volumes of a stack at one instant, and wait for that. Raises ClientError."""
+        self._require_open()
+        _check_switches(dry_run=dry_run)
+        follower = self._make_follower(stack)
+        with _report(follower.outcome):
+            backup = declared_backups.back_up(follower, dry_run)
+        return _make_result(stack, True, follower.outcome, backup)
+
+    def list_backups(self, stack: str) -> BackupList:
+        """Return a stack's backups, and its data that no backup saves. Raises ClientError."""
+        self._require_open()
+        follower = self._make_follower(stack)
+        with _report(follower.outcome):
+            return declared_backups.list_backups(follower)
+
+    def restore_backup(
+        self,
+        stack: str,
+        backup: str,
+        *,
+        force: bool = False,
+        dry_run: bool = False,
+        timeout: int = 300,
+        allow: Sequence[str] = (),
+    ) -> Result:
+        """Give all volumes of a stack the data of a backup, and wait until its services run. `backup` is an id, a time
+        or "latest". Only with `force` is the last restored backup restored again. Raises ClientError."""
+        self._require_open()
+        _check_texts(backup=backup or "")
+        _check_options(timeout, force=force, dry_run=dry_run)
+        _check_allow(allow)
+        follower, options = self._make_follower(stack), declared_backups.RestoreOptions(backup, force, timeout, dry_run)
+        with _report(follower.outcome):
+            done = declared_backups.declare_restore(follower, options, Consent.from_options({"allow": allow}))
+            for line in done.plan:
+                follower.tell(line)
+        return _make_result(stack, done.is_changed, follower.outcome, done.backup)
+
     def _make_follower(self, stack: str) -> Follower:
         _check_texts(stack=stack or "")
         frontend = _Log(self._manager)
@@ -258,9 +300,9 @@ def _report(outcome: Outcome, findings: Findings | None = None) -> Iterator[None
             log.warning("%s", text)
 
 
-def _make_result(stack: str, changed: bool, outcome: Outcome) -> Result:
+def _make_result(stack: str, changed: bool, outcome: Outcome, backup: Backup | None = None) -> Result:
     urls, findings = tuple(route["url"] for route in outcome.urls), tuple(it.to_dict() for it in outcome.findings)
-    return Result(stack, changed, urls, tuple(outcome.warnings), findings)
+    return Result(stack, changed, urls, tuple(outcome.warnings), findings, backup)
 
 
 def _convert_path(path: object) -> object:

@@ -3,7 +3,7 @@
 import { useEffect, useRef, useState } from "preact/hooks";
 import { type Session, changeNode, changeService, get, pinned, post } from "./api";
 import { Button, SubmitButton } from "./button";
-import { quote, shortImage } from "./format";
+import { quote, shortImage, zoned } from "./format";
 import type { Host, Release, Service } from "./model";
 import { type Action, Advice, CopyButton, Remark } from "./parts";
 import { Text } from "./text";
@@ -99,6 +99,33 @@ export function rollBackStack(stack: string, wanted?: number): Action {
         title: `Roll ${stack} back to deployment ${number}`,
         text: `The whole stack goes back to deployment ${number} (${about}).`,
         run: () => post(`${path}&digest=${digest}`),
+      };
+    },
+  };
+}
+
+export const backUpStack = (stack: string): Action => ({
+  title: `Back up ${stack}`,
+  text: "All volumes are saved at one instant. The containers that write to them pause together for a moment.",
+  button: "Back up",
+  command: () => `swarm backup create -p ${quote(stack)}`,
+  run: () => post(`/api/swarm-agent/v1/stacks/${encodeURIComponent(stack)}/backups`, {}),
+});
+
+export function restoreStack(stack: string, backup: string, time: string): Action {
+  const path = `/restores/${encodeURIComponent(stack)}/${backup}`;
+  return {
+    title: `Restore the data of ${stack}`,
+    text: "Planning …",
+    button: "Restore",
+    command: () => `swarm backup restore -p ${quote(stack)} ${backup.slice(0, 8)}`,
+    run: () => Promise.reject(new Error("There is no plan.")),
+    predict: async () => {
+      const { digest, ...told } = await get<Pick<RollbackPlan, "plan" | "warnings" | "digest">>(path);
+      return {
+        ...told,
+        text: `All volumes go back to ${zoned(time)}, or none. The services keep their version.`,
+        run: () => post(`${path}?digest=${digest}`),
       };
     },
   };

@@ -5,6 +5,7 @@ import { useCallback, useEffect, useLayoutEffect, useMemo, useRef, useState } fr
 import "./style.css";
 import { ActionDialog } from "./actions";
 import { type Session, get, post } from "./api";
+import { Backups } from "./backups";
 import { Button } from "./button";
 import { Events } from "./events";
 import { HostPage } from "./host";
@@ -222,6 +223,7 @@ function Page({ at, ...props }: PageProps & { at: Place }) {
   const { services, nodes } = props.cluster;
   if (at.page === "events") return <Events {...props} query={at.query} />;
   if (at.page === "logs") return <SearchPage key={at.task} {...props} scope={{ stack: at.name, service: at.service ?? "", task: at.task ?? "" }} />;
+  if (at.page === "backups" && at.name) return <Backups key={at.name} {...props} stack={at.name} />;
   if (at.page === "losses") return <Losses cluster={props.cluster} />;
   if (at.page === "routes") return <Routes {...props} query={at.query} />;
   if (at.page === "volumes") return <Volumes {...props} query={at.query} />;

@@ -45,6 +45,7 @@ export function still<P extends object>(draw: (props: P) => VNode): new () => Co
 
 export const serviceLink = (name: string): string => `#/services/${encodeURIComponent(name)}`;
 export const hostLink = (name: string): string => `#/hosts/${encodeURIComponent(name)}`;
+export const backupsLink = (stack: string): string => `#/backups/${encodeURIComponent(stack)}`;
 export const listLink = (page: string, query: string): string => `#/${page}${query && `?${new URLSearchParams({ q: query }).toString()}`}`;
 
 export function logsLink(stack: string, service = "", task = ""): string {

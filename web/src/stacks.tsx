@@ -4,7 +4,7 @@ import { rollBackStack } from "./actions";
 import { Button } from "./button";
 import { ago, count, counted, zoned } from "./format";
 import { ACTIVITIES, type Deployment, type Preview, type Service, activityOf, byName, releaseOf } from "./model";
-import { Advice, Dot, type PageProps, logsLink } from "./parts";
+import { Advice, Dot, type PageProps, backupsLink, logsLink } from "./parts";
 import { ReleaseState } from "./release";
 
 /** `name` is empty for the services that belong to no stack. `deployments`: the newest first. */
@@ -70,9 +70,16 @@ export function StackRow({ stack: { name, services, deployments, preview }, clus
         ) : (
           <div class="title">{title}</div>
         )}
-        <a class="to-log" href={logsLink(name)} aria-label={`Logs of ${name || "services without a stack"}`}>
-          Logs
-        </a>
+        <span>
+          {name && !preview && (
+            <a class="to-log" href={backupsLink(name)} aria-label={`Backups of ${name}`}>
+              Backups
+            </a>
+          )}
+          <a class="to-log" href={logsLink(name)} aria-label={`Logs of ${name || "services without a stack"}`}>
+            Logs
+          </a>
+        </span>
         {release && <ReleaseState release={release} act={act} />}
         {preview && (
           <p class="preview">

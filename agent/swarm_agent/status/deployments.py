@@ -9,11 +9,12 @@ from msgspec.structs import replace
 
 from swarm_agent.manager import history
 from swarm_agent.manager.ends.words import describe_result
+from swarm_agent.manager.releases import records
 from swarm_agent.model.objects import Service
 from swarm_agent.model.service.depends_on import STACK
 from swarm_agent.model.specs import ServiceSpec, TaskSpec
 from swarm_agent.model.stack.deployments import Deployment, DeploymentResult
-from swarm_agent.model.stack.releases import Direction, Purpose, Release, ReleasePhase
+from swarm_agent.model.stack.releases import Direction, Mark, Purpose, Release, ReleasePhase, ReleaseResult, StepAction
 from swarm_agent.store.view import Reader
 from swarm_client.rules.words import join_names
 
@@ -35,6 +36,12 @@ _PHASES = {
     ReleasePhase.WATCHING: "succeeded, and the cluster is still watching it",
 }
 _DIRECTIONS = {Direction.BACK: "is going back", Direction.FORWARD: "is going forward again"}
+_SUBJECTS = {Purpose.REMOVE: "The removal", Purpose.RESTORE: "The restore of a backup"}
+_RESTORE_STEPS = {
+    StepAction.DOWNLOAD: "is downloading and verifying the data",
+    StepAction.STOP: "is stopping the services",
+    StepAction.RESTORE: "is replacing the data",
+}
 
 
 def deployments_of(view: Reader, stack: str) -> list[DeploymentRow]:
@@ -69,7 +76,7 @@ def list_releases(view: Reader) -> list[ReleaseRow]:
 
 
 def releases_of(view: Reader, stack: str) -> list[ReleaseRow]:
-    """Return one row if a release of the stack runs, or if its last deployment has failed or done harm."""
+    """Return one row if a release of the stack runs, or if its last deployment or restore has failed or done harm."""
     entries = history.list_since_removal(view, stack)
     last = entries[-1] if entries else Deployment()
     active = max(
@@ -77,6 +84,9 @@ def releases_of(view: Reader, stack: str) -> list[ReleaseRow]:
     )
     if active is not None and (active.is_open or not last.reason):
         return [_describe_release(view, active)]
+    for newest in records.of_stack(view, stack)[-1:]:  # a restore has no entry, and its report stays for an hour
+        if newest.purpose is Purpose.RESTORE and newest.result is ReleaseResult.FAILED:
+            return [_describe_failed_restore(newest)]
     has_failed = last.result in (DeploymentResult.FAILED, DeploymentResult.INTERRUPTED)
     if not (has_failed or last.reason) or not history.services_of(view, stack):
         return []
@@ -95,25 +105,46 @@ def name_deployment(entry: Deployment) -> str:
 
 def _describe_release(view: Reader, release: Release) -> ReleaseRow:
     entry = view.get(Deployment, release.entry_id)
-    subject = name_deployment(entry) if entry is not None else "A change"
-    subject = "The removal" if release.purpose is Purpose.REMOVE else subject
-    user = f" by {_bounded(release.user)}" if release.user else ""
+    subject = _name_release(release, entry)
     doing, attempts = _PHASES[release.phase], release.attempts
     if attempts[1:] and release.phase is ReleasePhase.CHANGING:
         doing = _DIRECTIONS.get(attempts[-1].direction, doing)
-    cause = attempts[0].cause.partition("\n")[0].rstrip(".") if attempts else ""
+    if release.purpose is Purpose.RESTORE and release.phase is ReleasePhase.CHANGING:
+        doing = "is starting the services on their present data" if attempts[1:] else _describe_restoring(view, release)
+    cause = _shorten_cause(attempts[0].cause) if attempts else ""
     if release.cancelled_by and release.is_open and not cause:
         doing = f"was cancelled by {_bounded(release.cancelled_by)}, and waits for a step that must not be cut short"
     return ReleaseRow(
         id=release.stack,
         state="warning" if cause else "busy" if release.is_open else "ok",
-        text=f"{subject}{user} failed: {cause}. It {doing}." if cause else f"{subject}{user} {doing}.",
+        text=f"{subject} failed: {cause}. It {doing}." if cause else f"{subject} {doing}.",
         phase=release.phase,
         release=release.id if release.is_open else "",
         progress=[
             ProgressRow(name=it.name, state=it.state, text=it.text) for it in release.progress if release.is_open
         ],
     )
+
+
+def _name_release(release: Release, entry: Deployment | None) -> str:
+    subject = _SUBJECTS.get(release.purpose) or (name_deployment(entry) if entry is not None else "A change")
+    return f"{subject} by {_bounded(release.user)}" if release.user else subject
+
+
+def _shorten_cause(cause: str) -> str:
+    return cause.partition("\n")[0].rstrip(".")
+
+
+def _describe_restoring(view: Reader, release: Release) -> str:
+    """Say what the first unfinished step does."""
+    due = (it.step.action for it in records.list_steps(view, release, 0) if it.mark is not Mark.DONE)
+    return _RESTORE_STEPS.get(next(due, StepAction.DECLARE), "is starting the services")
+
+
+def _describe_failed_restore(release: Release) -> ReleaseRow:
+    failure = f"{_name_release(release, None)} failed: {_shorten_cause(release.cause)}."
+    state = "warning" if release.is_undone else "bad"
+    return ReleaseRow(id=release.stack, state=state, text=" ".join([failure, *release.report]))
 
 
 def _describe_what_runs(view: Reader, entries: list[Deployment]) -> str:

@@ -19,6 +19,7 @@ from swarm_agent.model.times import SECOND, parse_rfc3339
 from swarm_agent.store.view import Reader
 from swarm_client.rules.job_labels import describe_left_job
 from swarm_client.rules.partial_commits import ONLY
+from swarm_client.rules.stopped_specs import NOWHERE
 
 from .schema import DeploymentRow, Problem, ServiceRow
 
@@ -112,6 +113,21 @@ def find_left_jobs(view: Reader, rows: Iterable[ServiceRow], now: int) -> Iterat
         command = f"`swarm down -p {row.stack} {row.name.removeprefix(f'{row.stack}_')}`"
         text = f"it still runs, although deployment {entry.number} has ended"
         yield Problem(kind="service", id=row.id, name=row.name, text=text, reason=describe_left_job(command))
+
+
+def find_unfinished_restores(view: Reader, rows: Iterable[ServiceRow]) -> Iterator[Problem]:
+    """Yield a problem for each stack whose services a restore has stopped, and has not started again."""
+    stacks = set()
+    for row in (it for it in rows if it.stack and not it.running):
+        service = view.get(Service, row.id)
+        placement = service.spec.task_template.placement if service is not None else None
+        if placement is not None and any(text.startswith(NOWHERE) for text in placement.constraints):
+            stacks.add(row.stack)
+    for stack in sorted(it for it in stacks if not is_releasing(view, it)):
+        name = f"stack {stack}"
+        reason = f"its services stay stopped until you repeat the restore; `swarm backup ls -p {stack}` has the backups"
+        text = f"the restore of {name} has not finished"
+        yield Problem(kind="cluster", id=f"restore-{stack}", name=name, text=text, reason=reason, severity="bad")
 
 
 def name_suspect(view: Reader, service: Service, now: int) -> str:

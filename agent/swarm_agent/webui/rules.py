@@ -39,7 +39,8 @@ _CHANGES = {
     # The spec and version that an update needs, the digest that an image's name has now, and what a drain would stop.
     "GET": rf"/(services|nodes|swarm-agent/v1/absences)/{_TERM}|/distribution/{_IMAGE}/json",
     "POST": rf"/(services|nodes)/{_TERM}/update|/swarm-agent/v1/services/{_TERM}/(pause|continue)"
-    rf"|/swarm-agent/v1/jobs/{_TERM}/runs|/swarm-agent/v1/releases/{_TERM}/cancel",
+    rf"|/swarm-agent/v1/jobs/{_TERM}/runs|/swarm-agent/v1/releases/{_TERM}/cancel"
+    rf"|/swarm-agent/v1/stacks/{_TERM}/backups",
 }
 
 LOOPBACK = ("127.0.0.1", "localhost", "::1")

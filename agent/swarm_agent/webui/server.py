@@ -9,6 +9,8 @@
 | /api/… | the agent's answer to the same request without /api, if the role allows it |
 | GET /terminal/TASK | a shell, for `operate` (terminal.py) |
 | GET, POST /rollbacks/STACK | the plan of a rollback, and its submission, for `operate` (rollback.py) |
+| GET, POST /backups/STACK | a stack's backups; POST lets the hosts read them first, for `operate` (backups.py) |
+| GET, POST /restores/STACK/BACKUP | the plan of a restore, and its submission, for `operate` |
 """
 
 from __future__ import annotations
@@ -21,6 +23,7 @@ import re
 from collections.abc import AsyncIterator, Awaitable, Callable
 from dataclasses import asdict
 from pathlib import Path
+from typing import Any
 
 from aiohttp import web
 
@@ -28,6 +31,7 @@ from swarm_client.api.client import Client
 from swarm_client.api.errors import ClientError
 
 from . import terminal
+from .backups import list_backups, restore_backup
 from .rollback import roll_back
 from .rules import LOOPBACK, Role, User, host_name, is_allowed, is_same_origin
 from .sign_in import ClusterTokens, LocalSignIn
@@ -40,6 +44,7 @@ STATE = "/swarm-agent/v1/ui/state"
 STATE_TIMEOUT = 2.0  # seconds that the page waits for the state
 RECHECK_INTERVAL = 10.0  # seconds between checks that a stream's user is still signed in
 _TASK = re.compile(r"[A-Za-z0-9]{1,64}")
+_STACK = r"{stack:[A-Za-z0-9][\w.-]*}"
 
 STATIC = Path(__file__).parent / "static"  # the built page
 _TYPES = {".html": "text/html", ".js": "text/javascript", ".css": "text/css", ".svg": "image/svg+xml"}
@@ -86,7 +91,9 @@ class Gateway:
         self.app.router.add_route("*", "/api/{path:.*}", self._signed_in(self._api))
         self.app.router.add_get("/terminal/{task}", self._signed_in(self._terminal))
         for method in ("GET", "POST"):
-            self.app.router.add_route(method, r"/rollbacks/{stack:[A-Za-z0-9][\w.-]*}", self._signed_in(self._rollback))
+            self.app.router.add_route(method, f"/rollbacks/{_STACK}", self._signed_in(self._rollback))
+            self.app.router.add_route(method, f"/backups/{_STACK}", self._signed_in(self._backups))
+            self.app.router.add_route(method, f"/restores/{_STACK}/{{backup}}", self._signed_in(self._restore))
         self.app.router.add_get("/{name:.+}", serve_file)
 
     # --- middleware for all requests ---------------------------------------------------------------------------------
@@ -219,14 +226,34 @@ class Gateway:
             number = int(request.query["number"]) if "number" in request.query else None
         except ValueError:
             return refusal(400, "the deployment must be a number")
-        digest = request.query.get("digest", "") if request.method == "POST" else None
+        return await self._ask(user, roll_back, request.match_info["stack"], number, user.name, _read_digest(request))
+
+    async def _backups(self, request: web.Request, user: User) -> web.Response:
+        refresh = request.method == "POST"
+        if refresh and user.role is not Role.OPERATE:
+            return refusal(403, "reading the repositories needs the role operate")
+        return await self._ask(user, list_backups, request.match_info["stack"], refresh)
+
+    async def _restore(self, request: web.Request, user: User) -> web.Response:
+        if user.role is not Role.OPERATE:
+            return refusal(403, "a restore needs the role operate")
+        stack, backup = request.match_info["stack"], request.match_info["backup"]
+        return await self._ask(user, restore_backup, stack, backup, _read_digest(request))
+
+    async def _ask(self, user: User, operation: Callable[..., Any], *arguments: object) -> web.Response:
+        """Answer with the dataclass that a blocking operation of the client library returns."""
         client = Client(self.upstream.socket, name=self.upstream.name)
         client.headers = {USER: user.name}
         try:
-            plan = await asyncio.to_thread(roll_back, client, request.match_info["stack"], number, user.name, digest)
+            answer = await asyncio.to_thread(operation, client, *arguments)
         except ClientError as error:
             return refusal(409, error.text)
-        return web.json_response(asdict(plan), headers={"Cache-Control": "no-store"})
+        return web.json_response(asdict(answer), headers={"Cache-Control": "no-store"})
+
+
+def _read_digest(request: web.Request) -> str | None:
+    """Return the plan that a POST confirms. A GET only asks for the plan."""
+    return request.query.get("digest", "") if request.method == "POST" else None
 
 
 async def serve_file(request: web.Request) -> web.Response:

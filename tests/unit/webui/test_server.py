@@ -144,7 +144,10 @@ async def test_a_signed_in_browser_reads_but_other_sites_cannot_use_it(browser: 
     await browser.ask("GET", f"/?token={browser.sign_in.invitation}")
     assert await browser.ask("GET", "/api/swarm-agent/v1/ui/state") == 200
     assert await browser.ask("POST", "/api/services/web/update") == 403  # the role does not allow it
-    assert [await browser.ask(method, "/rollbacks/shop") for method in ("GET", "POST")] == [403, 403]
+    for path in ("/rollbacks/shop", "/restores/shop/abcd"):
+        assert [await browser.ask(method, path) for method in ("GET", "POST")] == [403, 403]
+    for path in ("/backups/shop", "/api/swarm-agent/v1/stacks/shop/backups"):
+        assert await browser.ask("POST", path) == 403
     assert await browser.ask("POST", "/sign-out", {"Origin": "http://evil.example"}) == 403
     assert await browser.ask("GET", "/session", {"Host": "evil.example"}) == 421
     upgrade = {"Upgrade": "websocket", "Connection": "Upgrade", "Origin": "http://evil.example"}

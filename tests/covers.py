@@ -40,6 +40,8 @@ ROWS = (
     ("A/backups/scratch/reads.py A/backups/browsing.py A/api/backup_re* S/cluster/fetched_files.py", "backup_reads"),
     ("A/*proof* A/backups/scratch/* L/*proof* S/cluster/verify.py", "real_proofs"),
     ("A/*backup* L/*backup* S/*backup*", "backups backup_host cluster_backups cluster_repository damage restic"),
+    ("A/backups/copies.py A/backups/meeting.py A/backups/host_folders.py A/*/data_steps.py", "project_backups"),
+    ("A/*/joint_pauses.py A/*/folder_plans.py L/*/stack_restore.py S/project/backups.py", "project_backups"),
     ("A/*offsite* A/*backups/* P/*offsite* S/*offsite*", "offsite_copy"),
     ("A/*offsite* A/backups/key_rights* A/backups/s3_bucket*", "offsite_rights ceph_rights"),
     ("A/manager/backups/* S/cluster/recover.py", "search_hosts"),

@@ -144,11 +144,12 @@ def test_the_schedule_saves_all_volumes_together(lab, shop):
 def test_a_restore_without_room_stops_nothing(lab, shop):
     shop.type("swarm backup create")
     host, containers = lab.host("host2"), shop.running("db") + shop.running("app")
-    host.exec(f"mount -t tmpfs -o size=100m full {HOME}/backups")
+    as_agent = "nsenter --mount --target $(systemctl show --value -p MainPID swarm-agent)"
+    host.exec(f"{as_agent} mount -t tmpfs -o size=100m full {HOME}/backups")
     try:
         output = shop.type("swarm backup restore --yes 2>&1 || echo code $?")
     finally:
-        eventually(lambda: host.exec(f"umount {HOME}/backups"))
+        eventually(lambda: host.exec(f"{as_agent} umount {HOME}/backups"))
     assert re.search("on host2: the host needs .* free", output) and "No volume was changed" in output
     assert "code 1" in output and shop.running("db") + shop.running("app") == containers
 

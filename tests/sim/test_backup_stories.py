@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from swarm_agent.backups.meeting import Meeting
-from swarm_agent.model.backup.backups import Gate
+from swarm_agent.model.backup.backups import PauseGate
 from tests.sim.users.backups import EVERY_TWO_MINUTES, AwaitSchedule, BackUp, LoseHostDuring, RestoreBackup
 from tests.sim.users.project import Flaw, Project
 from tests.sim.users.search import Sequence, check, run_sequence
@@ -38,7 +38,7 @@ def test_the_schedule_saves_the_project_at_one_instant():
 def test_the_search_notices_hosts_that_do_not_wait_for_each_other(monkeypatch):
     wait = Meeting.wait
     monkeypatch.setattr(
-        Meeting, "wait", lambda own, gate: asyncio.sleep(0, True) if gate is Gate.PAUSED else wait(own, gate)
+        Meeting, "wait", lambda own, gate: asyncio.sleep(0, True) if gate is PauseGate.PAUSED else wait(own, gate)
     )
     run = run_sequence(Sequence(WIKI, (*INSTALLED, *[BackUp(hurries=True)] * 12)))
     assert run.violation.claim == "a backup has a row without its file"

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+
 from msgspec.structs import replace
 
 from swarm_agent.access import previews
@@ -126,16 +128,20 @@ def _depends_on(state: BackupState, secret: str) -> bool:
     return secret in state.passwords or (has_begun and state.plan.password_secret == secret)
 
 
+def _describe_folders(view: Reader, setting: DefaultBackups) -> Iterator[DefaultVolume]:
+    for name, use in sorted(backup_plans.list_folders(view, setting).items()):
+        if use.folder is not None and use.plan.password_secret == setting.password_secret:
+            state = view.get(BackupState, use.folder.id)
+            size = state.last.size if state is not None and state.last is not None else -1
+            note = use.folder.path or "a volume that is not managed"
+            yield DefaultVolume(name, use.folder.hostname, size, use.plan.schedule, note)
+
+
 def _describe(view: Reader, setting: DefaultBackups) -> DefaultBackupsReport:
     own, volumes = backup_plans.list_labelled(view), []
     planned = replace(setting, password_secret=setting.password_secret or "-")
     covered = backup_plans.list_defaults(view, planned, own)
-    for name, use in sorted(backup_plans.list_folders(view, planned).items()):
-        if use.folder is not None and use.plan.password_secret == planned.password_secret:
-            state = view.get(BackupState, use.folder.id)
-            size = state.last.size if state is not None and state.last is not None else -1
-            note = use.folder.path or "a volume that is not managed"
-            volumes.append(DefaultVolume(name, use.folder.hostname, size, use.plan.schedule, note))
+    volumes += _describe_folders(view, planned)
     for info in listing.listing(view):
         volume, use = view.get(Volume, info.id), covered.get(info.name)
         if info.name in own or volume is None or previews.find_owner(view, volume):

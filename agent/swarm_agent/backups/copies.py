@@ -17,7 +17,7 @@ from pathlib import Path
 
 from swarm_agent.model import times
 from swarm_agent.model.backup.backup_api import INTERRUPTED
-from swarm_agent.model.backup.backups import Gate
+from swarm_agent.model.backup.backups import PauseGate
 from swarm_agent.model.volume.volume_api import duration_text
 from swarm_agent.system.background import await_all
 from swarm_agent.system.engine import EngineHttp
@@ -135,25 +135,25 @@ class Capture:
         if not isinstance(meeting, Alone):  # they may wait for the turn of a job that waits for this one
             self.on_wait()
             self.step("waiting for the other hosts")
-        if not await meeting.meet(Gate.COPIED):
+        if not await meeting.meet(PauseGate.COPIED):
             return ""
         if time.monotonic() - copied_at > FRESH:
             await self.approach()
         expected = max((copy.rounds.expected for copy in self.copies), default=0)
         self.step(f"copying the rest while the containers pause, for {duration_text(expected)}")
-        if not await meeting.meet(Gate.CAUGHT_UP) or not (instant := await self._finish()):
+        if not await meeting.meet(PauseGate.CAUGHT_UP) or not (instant := await self._finish()):
             return ""
-        return (meeting.instant or instant) if await meeting.meet(Gate.CAPTURED) else ""
+        return (meeting.instant or instant) if await meeting.meet(PauseGate.CAPTURED) else ""
 
     async def _finish(self) -> str:
         with _explaining():
             async with room.guarded(self.folder), pause.paused(self.engine, self._users, self.folder, self.max_pause):
                 instant, deadline = times.now(), asyncio.get_running_loop().time() + PATIENCE
-                self.meeting.arrive(Gate.PAUSED)
+                self.meeting.arrive(PauseGate.PAUSED)
                 await await_all(copy.finish() for copy in self.copies)
                 with contextlib.suppress(TimeoutError):
                     async with asyncio.timeout_at(deadline):
-                        return instant if await self.meeting.wait(Gate.PAUSED) else ""
+                        return instant if await self.meeting.wait(PauseGate.PAUSED) else ""
         return ""
 
     def _note_starting(self, container: str) -> None:

@@ -11,7 +11,7 @@ import secrets
 from collections.abc import Callable
 
 from swarm_agent.model.backup.backup_api import INTERRUPTED
-from swarm_agent.model.backup.backups import Gate, JointPause
+from swarm_agent.model.backup.backups import JointPause, PauseGate
 
 from .errors import BackupError
 
@@ -19,7 +19,7 @@ from .errors import BackupError
 class Meeting:
     """`report` gets the attempt's ticket and its gate."""
 
-    def __init__(self, report: Callable[[str, Gate], None]) -> None:
+    def __init__(self, report: Callable[[str, PauseGate], None]) -> None:
         self._report = report
         self._joint, self._news = JointPause(), asyncio.Event()
         self._ticket, self._is_admitted = "", False
@@ -35,16 +35,16 @@ class Meeting:
 
     def begin_attempt(self) -> None:
         self._ticket, self._is_admitted = secrets.token_hex(8), False
-        self.arrive(Gate.NONE)
+        self.arrive(PauseGate.NONE)
 
-    def arrive(self, gate: Gate) -> None:
+    def arrive(self, gate: PauseGate) -> None:
         self._report(self._ticket, gate)
 
-    async def meet(self, gate: Gate) -> bool:
+    async def meet(self, gate: PauseGate) -> bool:
         self.arrive(gate)
         return await self.wait(gate)
 
-    async def wait(self, gate: Gate) -> bool:
+    async def wait(self, gate: PauseGate) -> bool:
         """Wait until the gate opens. Returns False if another host has begun anew. Raises BackupError."""
         while True:
             self._news.clear()
@@ -52,7 +52,7 @@ class Meeting:
                 self._is_admitted = True
                 if self._joint.gate >= gate:
                     return True
-            elif self._joint.gate is Gate.CAPTURED:
+            elif self._joint.gate is PauseGate.CAPTURED:
                 raise BackupError(f"{INTERRUPTED}: the agent has restarted while the other hosts stored their volumes")
             elif self._is_admitted:
                 return False
@@ -65,5 +65,5 @@ class Alone(Meeting):
     def __init__(self) -> None:
         super().__init__(lambda _ticket, _gate: None)
 
-    async def wait(self, gate: Gate) -> bool:
+    async def wait(self, gate: PauseGate) -> bool:
         return True

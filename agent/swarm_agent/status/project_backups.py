@@ -43,4 +43,4 @@ def _find_undecided_data(view: Reader, uses: Uses) -> Iterator[Problem]:
     if sources := sorted({data.source for data in unprotected if data.reason == OFF}):
         names = ", ".join(sources[:SHOWN]) + (f" and {len(sources) - SHOWN} more" if len(sources) > SHOWN else "")
         reason = f"nothing saves {names}; run `swarm backup on`, or `swarm backup off` to do without"
-        yield Problem(kind="cluster", id="no-backups", name="cluster", text="its data has no backups", reason=reason)
+        yield Problem(kind="cluster", id="no-backups", name="cluster", text="some data has no backups", reason=reason)

@@ -17,9 +17,9 @@ from swarm_agent.model.stack.deployments import Aftermath, Deployment, Deploymen
 from swarm_agent.model.stack.releases import Release, ReleaseResult
 from swarm_agent.model.times import SECOND, parse_rfc3339
 from swarm_agent.store.view import Reader
+from swarm_client.deploy.stopped_specs import NOWHERE
 from swarm_client.rules.job_labels import describe_left_job
 from swarm_client.rules.partial_commits import ONLY
-from swarm_client.rules.stopped_specs import NOWHERE
 
 from .schema import DeploymentRow, Problem, ServiceRow
 

@@ -54,9 +54,9 @@ def list_backups(client: Client, stack: str, refresh: bool) -> BackupPage:
     return BackupPage(summarize_project(found), bool(volumes), steps, [it["Name"] for it in volumes if it["IsUnread"]])
 
 
-def restore_backup(client: Client, stack: str, backup_id: str, digest: str | None) -> RestorePlan:
+def restore_backup(client: Client, stack: str, backup_id: str, user: str, digest: str | None) -> RestorePlan:
     """Plan a restore, and submit it if the user has confirmed a `digest`. Raises ClientError."""
-    follower = Follower(client, stack)
+    follower = Follower(client, stack, user=user)
     with advise_commands():
         require_release(client, RELEASE_OBJECTS, "a restore")
         restore = StackRestore(follower, backup_id, Consent())

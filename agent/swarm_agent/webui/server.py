@@ -238,7 +238,7 @@ class Gateway:
         if user.role is not Role.OPERATE:
             return refusal(403, "a restore needs the role operate")
         stack, backup = request.match_info["stack"], request.match_info["backup"]
-        return await self._ask(user, restore_backup, stack, backup, _read_digest(request))
+        return await self._ask(user, restore_backup, stack, backup, user.name, _read_digest(request))
 
     async def _ask(self, user: User, operation: Callable[..., Any], *arguments: object) -> web.Response:
         """Answer with the dataclass that a blocking operation of the client library returns."""

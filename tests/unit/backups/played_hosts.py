@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from swarm_agent.backups import offsite, retention
 from swarm_agent.manager.control import levels
 from swarm_agent.model.backup.backup_messages import BackupReport, JobProgress, PartResult
-from swarm_agent.model.backup.backups import BackupCause, Gate, Job, JobAction, JointPause, Snapshot
+from swarm_agent.model.backup.backups import BackupCause, Job, JobAction, JointPause, PauseGate, Snapshot
 from swarm_agent.model.times import rfc3339
 from swarm_agent.model.volume.volume_messages import DataOrigin
 from swarm_agent.model.volume.volumes import Volume, VolumeState
@@ -45,7 +45,7 @@ class PlayedCluster(Bench):
         for order in orders:
             job = order.parts[0].job
             if job.action is JobAction.BACKUP and job.partner_jobs and order.joint_pause is None:
-                captured = JointPause(id=order.id, gate=Gate.CAPTURED)
+                captured = JointPause(id=order.id, gate=PauseGate.CAPTURED)
                 await self.store.update(lambda tx, captured=captured: tx.create(captured))
 
     def _run(self, order):

@@ -8,9 +8,9 @@ from swarm_agent.backups.errors import BackupError
 from swarm_agent.backups.meeting import Meeting
 from swarm_agent.manager.backups.joint_pauses import advance_pause
 from swarm_agent.model.backup.backup_messages import JobProgress, PartResult
-from swarm_agent.model.backup.backups import Gate, JointPause
+from swarm_agent.model.backup.backups import JointPause, PauseGate
 
-NONE, COPIED, CAUGHT_UP, PAUSED, CAPTURED = Gate
+NONE, COPIED, CAUGHT_UP, PAUSED, CAPTURED = PauseGate
 FAILED = JobProgress(id="job", results=[PartResult(volume_id="db", error="the disk is full")])
 
 
@@ -25,7 +25,7 @@ def opened(gate, instant=""):
 
 def test_each_gate_opens_when_the_last_host_arrives_and_the_instant_is_that_of_the_pause():
     joint = JointPause()
-    for before, gate in zip(Gate, list(Gate)[1:], strict=False):
+    for before, gate in zip(PauseGate, list(PauseGate)[1:], strict=False):
         assert advance_pause(joint, report(a=gate, b=before), "too early") == joint
         joint = advance_pause(joint, report(a=gate, b=gate), gate.name)
         assert (joint.gate, joint.tickets) == (gate, ["a", "b"])

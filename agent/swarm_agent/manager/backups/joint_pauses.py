@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from swarm_agent.manager.feeds import HostReports
 from swarm_agent.manager.reconcile.single_loop import SingleLoop
 from swarm_agent.model.backup.backup_messages import BackupReport, JobProgress
-from swarm_agent.model.backup.backups import BackupState, Gate, JobAction, JointPause
+from swarm_agent.model.backup.backups import BackupState, JobAction, JointPause, PauseGate
 from swarm_agent.store.store import Store
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
@@ -26,22 +26,22 @@ def advance_pause(joint: JointPause, reports: Sequence[JobProgress | None], now:
     """Return the pause after the reports of its hosts. A host without a session has None."""
     heard = [report for report in reports if report is not None and not report.results]
     tickets = sorted(report.ticket[:LONGEST_TICKET] for report in heard)
-    if joint.gate is Gate.CAPTURED:
+    if joint.gate is PauseGate.CAPTURED:
         return joint
     if joint.tickets and not set(joint.tickets).issuperset(tickets):  # a host has begun anew
-        return replace(joint, tickets=[], gate=Gate.NONE, instant="")
+        return replace(joint, tickets=[], gate=PauseGate.NONE, instant="")
     if len(heard) < len(reports):
         return joint
     if not joint.tickets:  # a host that is further on has paused for an earlier attempt
-        is_ready = all(report.gate is Gate.COPIED for report in heard)
-        return replace(joint, tickets=tickets, gate=Gate.COPIED) if is_ready else joint
+        is_ready = all(report.gate is PauseGate.COPIED for report in heard)
+        return replace(joint, tickets=tickets, gate=PauseGate.COPIED) if is_ready else joint
     gate = max(joint.gate, min(report.gate for report in heard))
-    return replace(joint, gate=gate, instant=joint.instant or (now if gate >= Gate.PAUSED else ""))
+    return replace(joint, gate=gate, instant=joint.instant or (now if gate >= PauseGate.PAUSED else ""))
 
 
 def is_captured(view: Reader, job_id: str) -> bool:
     joint = view.get(JointPause, job_id)
-    return joint is not None and joint.gate is Gate.CAPTURED
+    return joint is not None and joint.gate is PauseGate.CAPTURED
 
 
 def _list_hosts(view: Reader) -> dict[str, set[str]]:

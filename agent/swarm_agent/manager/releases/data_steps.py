@@ -153,6 +153,8 @@ def advance_restore(look: Look, stored: ReleaseStep) -> Errand:
     if stored.mark is not Mark.WAITING:
         return _follow_restores(look, stored, f"{', '.join(stored.jobs)}: the backup is restored")
     downloads = {name: job for it in look.steps if it.step.restores for name, job in it.jobs.items()}
+    if not downloads:
+        raise StepFailed("the release has downloaded no backup")
     _raise_failure(_follow_jobs(look.view, downloads)[0])
     if refusal := look.memory.refusals.get(stored.id):
         raise StepFailed(f"no volume was changed: {refusal}")

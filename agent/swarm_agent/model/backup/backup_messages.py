@@ -7,7 +7,7 @@ import msgspec
 from swarm_agent.model.message import SessionMessage
 from swarm_agent.model.transfers import Source
 
-from .backups import BackupPlan, Gate, HostFolder, Job, JointPause, RepositoryCopy, Snapshot
+from .backups import BackupPlan, HostFolder, Job, JointPause, PauseGate, RepositoryCopy, Snapshot
 
 
 class Access(msgspec.Struct, frozen=True):
@@ -102,7 +102,7 @@ class JobProgress(msgspec.Struct, frozen=True, kw_only=True):
     step: str = ""
     results: list[PartResult] = []
     ticket: str = ""  # see JointPause
-    gate: Gate = Gate.NONE
+    gate: PauseGate = PauseGate.NONE
 
 
 class BackupReport(SessionMessage, frozen=True, tag="backup-report"):

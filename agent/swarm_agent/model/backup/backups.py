@@ -155,7 +155,7 @@ class Job(Object, frozen=True):
         return self.action is JobAction.COPY or (self.for_preview and not self.committed)
 
 
-class Gate(enum.IntEnum):
+class PauseGate(enum.IntEnum):
     """The points of a backup on several hosts. No host goes past one until all have reached it."""
 
     NONE = 0
@@ -171,7 +171,7 @@ class JointPause(Stored, frozen=True):
     KIND: ClassVar[str] = "joint pause"
 
     tickets: list[str] = []  # one for each host's attempt
-    gate: Gate = Gate.NONE
+    gate: PauseGate = PauseGate.NONE
     instant: str = ""  # at which all containers were paused
 
 

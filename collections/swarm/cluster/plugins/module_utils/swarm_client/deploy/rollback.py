@@ -24,7 +24,6 @@ from ..resources.stack_successors import is_in_the_way
 from ..rules.findings import Finding
 from ..rules.job_labels import CRON, keep_waiting
 from ..rules.remedies import Action
-from ..rules.stopped_specs import without_stop
 from . import progress
 from .changes import (
     INVALID,
@@ -54,6 +53,7 @@ from .plan.objects import list_removals
 from .plan.planning import add_services, order_services
 from .plan.services import find_repeat_reason, force_new_tasks
 from .state import FILES, State, list_mounts
+from .stopped_specs import without_stop
 from .traffic import public_ports, route_moves
 
 NO_DATA_CHANGES = "No data changes: volumes and databases stay as newer versions have left them."

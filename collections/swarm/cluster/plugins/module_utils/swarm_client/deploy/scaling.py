@@ -15,7 +15,6 @@ from ..resources.service_values import mode_of
 from ..resources.stack_successors import find_shared_data
 from ..rules.findings import Finding
 from ..rules.job_labels import CRON, ON_DEMAND
-from ..rules.stopped_specs import without_stop
 from . import progress
 from .changes import DEPENDENCY, INVALID, TWO_WRITERS, UNSHARED, DeclareService, Plan
 from .data.backup_plans import BACKUPS, COMMAND
@@ -28,6 +27,7 @@ from .deployed import (
 )
 from .graphs import parse_dependencies
 from .state import SLOT, State, list_mounts
+from .stopped_specs import without_stop
 
 Specs = Mapping[str, ServiceSpec]
 """By the services' names in the file."""

@@ -15,12 +15,12 @@ from ..api.levels import require_release
 from ..api.objects import list_services
 from ..deploy.rollout.following import RESTORE, Follower, plan_again_if_overtaken
 from ..deploy.state import make_stack_filter
+from ..deploy.stopped_specs import without_stop
 from ..resources import project_backups, releases
 from ..resources.backup_jobs import ID, Jobs
 from ..resources.backup_summaries import Backup, BackupList, summarize_backup, summarize_project
 from ..rules.findings import Consent
 from ..rules.levels import RELEASE_OBJECTS
-from ..rules.stopped_specs import without_stop
 from .stack_restore import StackRestore
 
 _WARNING = "Warning: "

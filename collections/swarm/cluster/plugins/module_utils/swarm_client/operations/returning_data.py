@@ -25,12 +25,12 @@ from ..deploy.deployed import collect_specs, is_one_shot, order_dependencies
 from ..deploy.rollout.steps import PlannedStep, describe_stop
 from ..deploy.scaling import read_replicas
 from ..deploy.state import State, list_mounts
+from ..deploy.stopped_specs import make_stopped, without_stop
 from ..resources import project_backups
 from ..resources.backup_jobs import ID, Jobs
 from ..resources.origins import Entry
 from ..rules.departures import find_first_attempt
 from ..rules.job_labels import CRON
-from ..rules.stopped_specs import make_stopped, without_stop
 from ..rules.words import format_age, format_count, format_stamp
 
 

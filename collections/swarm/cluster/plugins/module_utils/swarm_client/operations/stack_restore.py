@@ -29,6 +29,7 @@ from ..deploy.reviewing import settle_findings
 from ..deploy.rollout.following import RESTORE, Follower, Order
 from ..deploy.scaling import read_replicas
 from ..deploy.state import State
+from ..deploy.stopped_specs import without_stop
 from ..resources import history, project_backups, releases
 from ..resources.backup_jobs import Jobs
 from ..resources.origins import Entry
@@ -36,7 +37,6 @@ from ..resources.registry_logins import LoginOptions
 from ..resources.service import Services
 from ..resources.stack_variables import read_variables
 from ..rules.findings import Consent, Finding
-from ..rules.stopped_specs import without_stop
 from ..rules.words import parse_stamp
 from . import returning_data
 
@@ -73,7 +73,7 @@ class StackRestore:
         migrations = self._list_migrations(state, version)
         plan = plan_restart(state, [*(stop.name for stop in restore.stops), *migrations]) if restore.stops else Plan()
         plan.changes[:] = [replace(change, spec=without_stop(change.spec)) for change in plan.services.values()]
-        plan.confidential = self._read_values()
+        plan.confidential, outcome.plan = self._read_values(), plan
         plan.findings += [*_check_newer_data(state, self.backup, version), *writes.check_writes(state, plan)]
         try:
             settle_findings(client, plan, self._consent, outcome.warnings)

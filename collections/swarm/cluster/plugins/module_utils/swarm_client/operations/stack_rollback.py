@@ -57,6 +57,7 @@ from ..deploy.rollout.following import (
 )
 from ..deploy.rollout.running_jobs import describe_running_jobs
 from ..deploy.state import State, list_folder_images, make_stack_filter
+from ..deploy.stopped_specs import without_stop
 from ..resources import history, patch, releases
 from ..resources.backup_jobs import Jobs
 from ..resources.image_copies import describe_absence
@@ -68,7 +69,6 @@ from ..resources.service import Services, stays_on_registry
 from ..resources.stack_variables import list_variables, read_variables
 from ..rules.findings import Consent, Finding
 from ..rules.remedies import Action
-from ..rules.stopped_specs import without_stop
 from . import returning_data
 
 

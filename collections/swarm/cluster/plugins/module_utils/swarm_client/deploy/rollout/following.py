@@ -88,6 +88,7 @@ class Follower:
     show: Show = _show_nothing
     tell: Tell = ignore
     show_wait: Tell = ignore
+    user: str = ""  # of a release without an entry; by default the one who runs this process
 
     def await_turn(self, timeout: float, digest: str = "") -> ReleaseReport | None:
         """Wait until no release changes the stack. Return one with this digest at once."""
@@ -118,7 +119,7 @@ class Follower:
             ID=secrets.token_hex(12),
             Stack=self.stack,
             Purpose=order.purpose,
-            User=(order.entry or Beginning()).get("User") or identify_user(),
+            User=(order.entry or Beginning()).get("User") or self.user or identify_user(),
             Digest=order.digest,
             Terms=order.terms,
             SeenEntry=max((entry.number for entry in order.state.history), default=0),

@@ -4,11 +4,14 @@ import json
 import os
 import re
 import subprocess
+import sys
 import time
 
 import pytest
 
-from tests.support import deploying, postgres
+from tests.support import deploying, postgres, s3
+from tests.support.labkit import Lab
+from tests.support.new_hosts import renew_hosts
 from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(2400)]
@@ -41,7 +44,7 @@ services:
     restart: always
     command:
       - |
-        trap exit TERM; while sleep 0.02; do
+        trap exit TERM; while sleep 0.05; do
           name=$$(date +%s)-$$((n += 1)); echo > /files/$$name; echo > /thumbs/$$name; echo > /cache/$$name
           echo "insert into uploads values ('$$name');"
         done | psql -q -v ON_ERROR_STOP=1 & wait $$!
@@ -168,4 +171,31 @@ def test_the_other_hosts_resume_when_one_stops_answering(lab, shop):
         host.exec("systemctl stop trap; systemctl kill --kill-whom=main -s KILL swarm-agent")
     assert command.wait(300) == 0 and not list_paused(lab)
     time.sleep(1)
+    restore(lab, shop, "backup restore")
+
+
+@pytest.mark.ends_lab
+def test_the_offsite_copy_brings_one_instant_back_after_the_loss_of_all_hosts(lab, shop):
+    repository, images = f"s3:{s3.start_beside(lab.home)}/backups", shop.folder.parent / "images.tar"
+    shop.write("s3.keys", s3.KEYS)
+    shop.type(f"swarm offsite set {repository} --keys-file s3.keys; swarm backup create")
+    shop.type("sleep 2; swarm volume backup shop_data; swarm offsite sync")  # its newest rows have no files there
+    lab.host("host2").engine("save", "--output", str(images), "postgres:15", "alpine", timeout=300)
+    for host in lab:
+        host.kill()
+    renew_hosts(lab, *lab.hosts)
+    lab = Lab()
+    for host in lab:
+        host.engine("load", "--input", str(images), timeout=300)
+    lab.host("host3").exec("mkdir -p /home/thumbs /srv/cache")
+    servers = " ".join(f"root@{host.address}" for host in lab)
+    command = f"swarm restore {repository} {servers} --keys-file s3.keys --password-file ~/swarm-state-*.key --yes"
+    said = shop.type(f"PATH=$PATH:{os.path.dirname(sys.executable)} {command} 2>&1")
+    assert "is skipped" in said
+    rows = eventually(lambda: read_rows(shop), 300, every=3)
+    assert not rows - set(lab.host("host3").exec("ls /var/lib/docker/volumes/shop_files/_data").lines)
+
+    assert "host3 was replaced, so /home/thumbs may lack its data" in " ".join(
+        shop.type("swarm status || true").split()
+    )
     restore(lab, shop, "backup restore")

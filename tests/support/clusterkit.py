@@ -55,10 +55,13 @@ def outside(lab: Lab) -> None:
 
 
 def cluster(lab: Lab) -> Host:
-    """Create a new cluster with host1 as manager and the other hosts as workers. Return host1."""
+    """Create a new cluster with host1 as manager and the other hosts as workers. Return host1.
+
+    Its owner has declined backups, so data without them is no problem in its status."""
     outside(lab)
     first = lab.host("host1")
     first.docker("swarm", "init", "--advertise-addr", first.address)
+    first.exec("swarmctl backup off --yes", check=False)
     token = first.docker("swarm join-token -q worker").out
     workers = [host for host in lab if host is not first]
     with ThreadPoolExecutor(len(workers) or 1) as pool:

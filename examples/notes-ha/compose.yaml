@@ -75,6 +75,7 @@ services:
       <<: *slots
       labels:
         swarm.volumes.replicated: "true"
+        swarm.backup.default: "false"  # a member must never return with an older log
 
 networks:
   consensus:                          # etcd has no password, so only the database reaches it

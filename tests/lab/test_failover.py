@@ -61,6 +61,18 @@ def survive(notes, box, host, fault):
     notes.check_records()
 
 
+def test_the_primary_stays_through_a_backup_that_pauses_all_of_etcd(notes):
+    primary, host = notes.primary(), notes.hosts[0]
+    timeline = notes.patroni(primary, "/patroni")["timeline"]
+    host.docker("service update --detach --label-rm swarm.backup.default notes-ha_etcd")
+    said = notes.user.type("HOME=$XDG_CONFIG_HOME swarm backup on --yes && swarm backup create && swarm backup create")
+    host.docker("service update --detach --label-add swarm.backup.default=false notes-ha_etcd")
+    assert "notes-ha_db-3, notes-ha_etcd-1, notes-ha_etcd-2, notes-ha_etcd-3" in said
+    notes.writes()
+    assert notes.primary() == primary and notes.patroni(primary, "/patroni")["timeline"] == timeline
+    notes.check_records()
+
+
 def test_the_host_with_the_primary_and_the_address_loses_its_power(notes, box):
     host = notes.primary()
     notes.give_address_to(host)

@@ -23,8 +23,9 @@ from swarm_agent.model.backup.backups import (
 from swarm_agent.model.errors import Conflict
 from swarm_agent.model.ids import new_id
 from swarm_agent.model.levels import V0_11
-from swarm_agent.model.objects import Node
+from swarm_agent.model.objects import Node, Service
 from swarm_agent.model.stack.deployments import Deployment, DeploymentResult
+from swarm_agent.model.volume.volume_labels import says_replicated
 from swarm_agent.model.volume.volumes import Volume, VolumeState
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
@@ -73,6 +74,7 @@ def start_backup(
 ) -> Started:
     """Back up these volumes at one instant. `before`: the deployment that waits for it. Raises ClusterError."""
     levels.require(tx, V0_11, "the backup of a project")
+    members = _omit_lost_replicas(tx, members, uses)
     marks = "".join(sorted(mark_member(volume.name) for volume in members))
     job = Job(id=new_id(rng), started_at=tx.now, members=marks, deployment=_find_deployment(tx, stack), before=before)
     is_joint = len({volume.node_id for volume in members}) > 1
@@ -84,6 +86,14 @@ def start_backup(
         jobs.begin_backup(tx, volume, uses.get(volume.name), own)
     hosts = ", ".join(sorted({volume.hostname for volume in members}))
     return Started(job=job.id, volumes=[volume.name for volume in members], hostname=hosts)
+
+
+def _omit_lost_replicas(view: Reader, members: Collection[Volume], uses: Uses) -> list[Volume]:
+    """Slots that copy their data to each other need no backup of one whose host is down."""
+    lost = [volume for volume in members if jobs.is_lost(view, volume.node_id)]
+    alive = (view.get(Service, uses[it.name].service_id) for it in members if it not in lost and it.name in uses)
+    replicated = {service.id for service in alive if service and says_replicated(service.spec.labels)}
+    return [it for it in members if not (it in lost and it.name in uses and uses[it.name].service_id in replicated)]
 
 
 def _find_deployment(view: Reader, stack: str) -> int:

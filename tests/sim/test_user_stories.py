@@ -102,6 +102,13 @@ def test_a_slow_backend_without_a_health_check_gets_its_time_also_in_a_return():
     assert slow.code == 0 and "the site answers as before" in bad.error and "forward" not in bad.text
 
 
+def test_visitors_who_meet_a_slow_old_version_while_it_starts_do_not_refute_it():
+    project = Project(proxy=True, migration=True, scheduled_job=True, smoke_test=True, visitors=True)
+    cancelled = Interrupt(flaw=Flaw.SLOW, then="cancel", looks=5)
+    *_, release = check(project, Deploy(), Deploy(by_module=True), Deploy(flaw=Flaw.SLOW), cancelled, seed=5470)
+    assert "forward" not in release.text
+
+
 def test_the_evidence_counts_the_requests_that_a_migration_has_failed():
     _, release = check(SHOP, Deploy(), Deploy(flaw=Flaw.DROP))
     assert release.code == 0 and "requests failed during the deployment" in release.text

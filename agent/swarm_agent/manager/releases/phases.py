@@ -20,6 +20,8 @@ from typing import NamedTuple
 
 from swarm_agent.manager.images import locations, safety
 from swarm_agent.manager.images.safety import CopyState
+from swarm_agent.manager.orchestrator.verdicts import WARM_UP
+from swarm_agent.manager.routes.site_starts import choose_start_seconds
 from swarm_agent.model.image.image_copies import REGISTRY, ImageRecord
 from swarm_agent.model.objects import CheckState, Node
 from swarm_agent.model.stack.releases import Purpose, ReleasePhase, ReleaseResult
@@ -74,14 +76,18 @@ def _prepare(look: Look) -> NextMove:
 
 
 def _check_site(look: Look) -> NextMove:
-    """Compare the site with its baseline. Each batch has its own round, after the two of the submitted deployment."""
+    """Compare the site with its baseline. Each batch has two rounds, after the two of the submitted deployment."""
     release, attempt = look.release, look.attempt
-    question = look.make_site_question(release.batch + 2)
+    question = look.make_site_question(2 * release.batch + 2 + attempt.has_recounted)
     result = look.read_site(question)
     seconds = max(SITE_SECONDS, release.terms.timeout if release.purpose is Purpose.ROLLBACK else 0)
     seconds = PROXY_SECONDS if attempt.has_new_address and not attempt.has_restarted else seconds
     if result.state is CheckState.CHECKING and look.waited < seconds:
         return NextMove(question, news=release)
+    # Without a health check, visitors have met a slow backend before it listened. Their count begins again.
+    is_refuted_by_visitors = result.state is CheckState.FAILED and not result.down
+    if is_refuted_by_visitors and not attempt.has_recounted and choose_start_seconds(look.view, look.entry) > WARM_UP:
+        return go_on(with_attempt(release, has_recounted=True), ReleasePhase.CHECKING)
     lines = [f"{_SITE_WORDS[result.state]}: {result.evidence}"] if result.evidence else []
     release = with_attempt(release, site=result, site_lines=[*attempt.site_lines, *lines])
     return go_on(release, ReleasePhase.DECIDING)

@@ -174,7 +174,8 @@ class _SiteLook:
         unheard = Verdict.OPEN if self._waited < ROUTER_WAIT else Verdict.ODD
         judgements = list(self._judge_routes(start_seconds, unheard))
         is_down = verdicts.pick_worst(judgements).verdict >= Verdict.OPEN
-        judgements += self._judge_visitors(watched=memory.polled - memory.begun)
+        if not is_down or not self._is_way_back:  # the way back waits for a backend that is still starting
+            judgements += self._judge_visitors(watched=memory.polled - memory.begun)
         judgements += self._judge_costs()
         if not memory.is_table_served:
             judgements.append(Judgement(unheard, "not all routers serve the current routes"))
@@ -248,6 +249,11 @@ class _SiteLook:
             lacks_authorizer = route.rules.forward_auth and route.authorizer is None
             found[route.host + (route.path or "/")] = not lacks_users and not lacks_authorizer
         return found
+
+    @property
+    def _is_way_back(self) -> bool:
+        """The rounds 0 and 1 are those of the submitted deployment, before and after its pruning."""
+        return self._entry.site is not None and self._entry.site.question.round > 1
 
     @property
     def digest(self) -> str:

@@ -183,6 +183,7 @@ class Attempt(Object, frozen=True):
     restores_former: bool = False  # it brings only what the stack had at the submission, so it needs no rights
     has_new_address: bool = False  # it creates a service
     has_restarted: bool = False  # the routed services, for that address
+    has_recounted: bool = False  # its site's visitors, because a backend may still have been starting
     cause: str = ""  # of its failure
     culprit: str = ""  # the service that has failed, or SITE
     evidence: str = ""  # of the culprit's answer check

@@ -12,6 +12,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
+from swarm_agent.model.backup.backup_labels import PATHS
 from swarm_agent.model.backup.backups import REPLACED, HostFolder
 from swarm_agent.system.engine import EngineHttp, suppress_refusal
 from swarm_agent.volumes import programs, rsync
@@ -48,7 +49,8 @@ async def locate(engine: EngineHttp, folder: HostFolder, home: Path) -> Path:
     """Return the folder with the data. `home` is the agent's own folder. Raises ClusterError."""
     path = await _find_path(engine, folder)
     if not path.is_dir():
-        raise BackupError(f"{folder.path or path} is no folder; only a folder can be backed up")
+        remedy = f"mount its folder instead, or remove it from the label {PATHS}"
+        raise BackupError(f"{folder.path or path} is no folder, and only a folder can be backed up; {remedy}")
     if any(map(path.samefile, Path(await asyncio.to_thread(os.path.realpath, home)).parents)):
         raise BackupError(f"{folder.path} contains the engine's data, so it cannot be backed up")
     return path

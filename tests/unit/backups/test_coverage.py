@@ -116,6 +116,12 @@ def test_a_bound_volume_is_included_and_a_path_of_the_host_only_with_its_label(s
     }
 
 
+@pytest.mark.parametrize(("target", "label"), [("/media", "/media/"), ("/media/", "/media"), ("/media/", "/media/")])
+def test_a_slash_at_the_end_of_a_path_makes_no_difference(shop, target, label):
+    shop.add("web", bind("/srv/media", Target=target), labels=LOCAL, paths=label)
+    assert [use.folder.path for use in shop.covered().values()] == ["/srv/media"]
+
+
 @pytest.mark.parametrize("given", [bind("/srv/media", ReadOnly=True), bind("/srv/media", Target="/other")])
 def test_the_label_for_paths_needs_a_writable_mount(shop, given):
     with pytest.raises(InvalidArgument, match="no writable host path at /host"):

@@ -27,6 +27,7 @@ from swarm_client.deploy import reading
 from swarm_client.deploy.data import ways_back
 from swarm_client.deploy.progress import FAILED, READY, Status
 from swarm_client.resources.origins import Entry
+from swarm_client.rules.backup_failures import describe_failure
 from tests.unit.collection.test_history import shop  # noqa: F401
 
 # ruff: noqa: F811
@@ -233,6 +234,22 @@ async def test_a_backup_stays_as_long_as_a_rollback_can_name_it(shop, host, monk
         await deploy(shop, version)
     await shop("volume backup shop_a")
     assert [it.id[:2] for it in host.snapshots] == ["09", "08", "07", "06", "05", "02"]  # 02: `keep`, of the project
+
+
+async def test_a_migration_that_fails_again_names_the_backup_before_its_first_attempt(shop, host, monkeypatch):
+    await deploy(shop, 1)
+    outcomes = {"shop_migrate": FAILED}
+    monkeypatch.setattr(
+        Readiness, "compute_status", lambda _, it, *__: Status(outcomes.get(it["Spec"]["Name"], READY), "")
+    )
+    assert "has failed earlier" not in await deploy(shop, 2, code=1)
+    first = host.snapshots[0].job[:8]
+    assert f"`swarm backup restore -p shop {first}` goes back to before that" in await deploy(shop, 3, code=1)
+
+
+def test_a_failure_names_all_volumes_that_have_its_cause():
+    errors = {"shop_b": "/a is no folder", "shop_a": "/a is no folder", "shop_c": "host1 has failed: /a is no folder"}
+    assert describe_failure(errors) == "volumes shop_a, shop_b: /a is no folder"
 
 
 async def test_a_failed_backup_stops_the_deployment_and_the_next_one_may_mend_the_labels(shop, host):

@@ -60,7 +60,7 @@ def _explain(view: Reader, service: Service, mount: Mount) -> tuple[str, str]:
     if backup_labels.declines_default(labels) and not backup_labels.names_repository(labels):
         return f"the label {backup_labels.DEFAULT} is false", "remove that label"
     plan = backup_labels.plan_of({backup_labels.REPOSITORY: "cluster", backup_labels.PASSWORD: "-"} | labels)
-    if mount.type == "bind" and (plan is None or mount.target not in plan.paths):
+    if mount.type == "bind" and (plan is None or not plan.lists_path(mount.target)):
         return "a path of the host", f"add {mount.target} to the label {backup_labels.PATHS}"
     if mount.type == "volume" and plan is not None and plan.targets and mount.target not in plan.targets:
         return f"the label {backup_labels.VOLUMES} leaves it out", f"add {mount.target} to that label"

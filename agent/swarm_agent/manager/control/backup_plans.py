@@ -300,7 +300,7 @@ def _check_mounts(spec: ServiceSpec, plan: BackupPlan) -> None:
     if plan.command and not volume_labels.is_managed(spec.labels):
         label = f"{volume_labels.LABEL}={volume_labels.MANAGED}"
         raise ValueError(f"only a managed volume gets the output of {backup_labels.COMMAND}; add the label {label}")
-    if missing := sorted(set(plan.paths) - {mount.target for mount in bound}):
+    if missing := sorted(set(plan.paths) - {mount.target.rstrip("/") for mount in bound}):
         raise ValueError(f"label {backup_labels.PATHS}: the service mounts no writable host path at {missing[0]}")
     volumes = mounts if plan.command else [*mounts, *(mount for mount in bound if mount.type == "volume")]
     if missing := sorted(set(plan.targets) - {mount.target for mount in volumes}):

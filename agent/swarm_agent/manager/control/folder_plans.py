@@ -45,7 +45,7 @@ def list_folder_mounts(service: Service, plan: BackupPlan) -> list[Mount]:
     for mount in (it for it in spec.task_template.container.mounts if not it.read_only):
         is_local_volume = mount in plain or (mount.type == "volume" and _is_data(read_bound_path(mount)))
         is_listed = not plan.targets or mount.target in plan.targets or bool(plan.command)
-        if mount.target in plan.paths if mount.type == "bind" else is_local_volume and is_listed:
+        if plan.lists_path(mount.target) if mount.type == "bind" else is_local_volume and is_listed:
             found.append(mount)
     return found
 

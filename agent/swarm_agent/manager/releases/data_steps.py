@@ -18,6 +18,7 @@ from swarm_agent.model.stack.deployments import DeploymentBackup
 from swarm_agent.model.stack.releases import Mark, ReleaseStep, StepAction
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
+from swarm_client.rules.backup_failures import describe_failure
 
 from . import records
 from .look import Errand, Look, StepFailed, store_mark
@@ -106,8 +107,8 @@ def _follow_backup(look: Look, stored: ReleaseStep) -> Errand:
     failures = {name: it.error for name, it in outcomes.items() if it.snapshot is None}
     if failures and any(INTERRUPTED in error for error in failures.values()) and stored.tries + 1 < TRIES:
         return Errand(partial(_repeat_backup, look=look, stored=stored), "backing up again")
-    for name in sorted(failures, key=lambda it: len(failures[it])):  # the others repeat the culprit's error
-        raise StepFailed(f"volume {name}: {failures[name]}")
+    if failures:
+        raise StepFailed(describe_failure(failures))
     if activities:
         return Errand(None, f"backing up {activities[0]}")
     if refusal := look.memory.refusals.get(stored.id):

@@ -126,7 +126,7 @@ FIELDS: dict[str, tuple[str, Callable[[str], Any]]] = {
     KEEP: ("keep", read_keep),
     COMMAND: ("command", _text),
     VOLUMES: ("targets", _targets),
-    PATHS: ("paths", _targets),
+    PATHS: ("paths", lambda text: [path.rstrip("/") or path for path in _targets(text)]),
     MAX_PAUSE: ("max_pause", _pause),
 }
 

@@ -48,6 +48,10 @@ class BackupPlan(Object, frozen=True):
     max_pause: int = MAX_PAUSE_DEFAULT  # nanoseconds
     has_default_keep: bool = False  # `keep` follows the setting of default backups.
 
+    def lists_path(self, target: str) -> bool:
+        """Return whether `paths` has this mount target. A slash at the end makes no difference."""
+        return target.rstrip("/") in self.paths
+
 
 class BackupCause(enum.StrEnum):
     """Why a backup was made. Retention has a rule for each cause."""

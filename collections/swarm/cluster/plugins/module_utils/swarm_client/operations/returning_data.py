@@ -29,7 +29,6 @@ from ..deploy.stopped_specs import make_stopped, without_stop
 from ..resources import project_backups
 from ..resources.backup_jobs import ID, Jobs
 from ..resources.origins import Entry
-from ..rules.departures import find_first_attempt
 from ..rules.job_labels import CRON
 from ..rules.words import format_age, format_count, format_stamp
 
@@ -136,17 +135,6 @@ def plan_way_back(jobs: Jobs, state: State, entry: Entry, number: int) -> DataRe
     if is_repeated and backup["IsRestored"] and all(has_restored_data(state.history, [it]) for it in own):
         return None
     return plan_restore(jobs, state, project, backup)
-
-
-def describe_first_attempt(state: State, entry: Entry, restore: DataRestore) -> list[str]:
-    """Return a line about the backup before an earlier release that has failed and gone back."""
-    first = find_first_attempt(state.history, entry) or Entry()
-    return [
-        f"Deployment {first.number} has failed earlier, and this backup has what it may have changed in the data. "
-        f"`swarm backup restore -p {state.stack} {backup['Job'][:ID]}` goes back to before that."
-        for backup in list_finished_backups(first)[:1]
-        if first.number < restore.backup["Before"] and backup["Snapshot"].get("Members")
-    ]
 
 
 def _is_in_parts(backups: Collection[DeploymentBackup]) -> bool:

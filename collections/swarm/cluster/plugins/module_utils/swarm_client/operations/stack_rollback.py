@@ -33,7 +33,7 @@ from ..deploy.checking import ask_cluster, find_contested_names
 from ..deploy.checks import comebacks, databases, hosts_in_use, uploads
 from ..deploy.checks.variables import OLD_VALUE, review_rollback
 from ..deploy.data import folder_reading, merges, new_volumes, writes
-from ..deploy.data.ways_back import advise_data_restore
+from ..deploy.data.ways_back import advise_data_restore, describe_first_attempt
 from ..deploy.deployed import read_deployed
 from ..deploy.desired import prefix_service
 from ..deploy.image.images import find_built_services, is_available
@@ -203,7 +203,7 @@ class StackRollback:
         else:
             plan.notes.remove(NO_DATA_CHANGES)
             plan.notes += self._restore.describe()
-            plan.notes += returning_data.describe_first_attempt(state, self.entry, self._restore)
+            plan.notes += describe_first_attempt(state, self.entry.number)
 
     def _check_databases(self, plan: Plan) -> None:
         restored = self._restore.volumes if self._restore is not None else []

@@ -11,6 +11,7 @@ from ..api.errors import ClientError
 from ..api.polling import Tell, ignore, read_patiently
 from ..api.schema import ProjectBackup, ProjectBackups, UnprotectedData
 from ..rules import backup_choice
+from ..rules.backup_failures import describe_failure
 from ..rules.remedies import advise_verb
 from ..rules.words import parse_stamp
 from .backup_jobs import ID, JobFailed, Jobs
@@ -64,8 +65,8 @@ def create_backup(jobs: Jobs, stack: str) -> Created:
     started = jobs.start_at(make_path(stack), {}, f"the backup of {stack}")
     outcomes = {name: jobs.await_outcome(name, started.job) for name in started.volumes}
     failures = {name: outcome.error for name, outcome in outcomes.items() if outcome.snapshot is None}
-    for name in sorted(failures, key=lambda it: len(failures[it])):  # the others repeat the culprit's error
-        raise JobFailed(f"the backup of {stack} failed: volume {name}: {failures[name]}")
+    if failures:
+        raise JobFailed(f"the backup of {stack} failed: {describe_failure(failures)}")
     found = read_patiently(lambda: read_backups(jobs.client, stack), f"see {advise_verb(f'backup ls -p {stack}')}")
     for backup in (it for it in found["Backups"] if it["ID"] == started.job):
         return Created(backup, [f"volume {name}: {it.error}" for name, it in outcomes.items() if it.error])

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from ...api.schema import DeploymentBackup, VolumeInfo
 from ...resources.backup_jobs import ID
 from ...resources.origins import Entry
-from ...rules.departures import find_departure
+from ...rules.departures import find_departure, find_first_attempt
 from ...rules.words import format_stamp
 from ..state import State
 
@@ -33,10 +33,26 @@ def describe_backups(backups: Sequence[DeploymentBackup]) -> list[str]:
     return lines
 
 
+def _find_entry(history: Sequence[Entry], number: int) -> Entry:
+    same = [entry for entry in history if number in (entry.number, *entry.repeats)]
+    return same[-1] if same else Entry(number=number)
+
+
 def find_undone_release(history: Sequence[Entry], number: int) -> Entry | None:
     """Return the release that a rollback to this deployment undoes."""
-    same = [entry for entry in history if number in (entry.number, *entry.repeats)]
-    return find_departure(history, same[-1] if same else Entry(number=number))
+    return find_departure(history, _find_entry(history, number))
+
+
+def describe_first_attempt(state: State, number: int) -> list[str]:
+    """Return a line about the backup before an earlier release that has failed and gone back."""
+    first = find_first_attempt(state.history, _find_entry(state.history, number)) or Entry()
+    undone = find_undone_release(state.history, number) or Entry()
+    return [
+        f"Deployment {first.number} has failed earlier, and this backup has what it may have changed in the data. "
+        f"`swarm backup restore -p {state.stack} {backup['Job'][:ID]}` goes back to before that."
+        for backup in list_finished_backups(first)[:1]
+        if first.number < undone.number and backup["Snapshot"].get("Members")
+    ]
 
 
 def list_way_back(history: Sequence[Entry], number: int) -> list[DeploymentBackup]:
@@ -49,13 +65,13 @@ def list_way_back(history: Sequence[Entry], number: int) -> list[DeploymentBacku
 
 
 def advise_rollback_with_data(state: State, number: int) -> list[str]:
-    """Return the line with the command that restores a deployment and its data, if backups of files allow that."""
+    """Return the lines with the command that restores a deployment and its data, if backups of files allow that."""
     backups = list_way_back(state.history, number)
     if len({backup["Job"] for backup in backups}) != 1 or any(it["Snapshot"]["Dump"] for it in backups):
         return []
     names, moment = ", ".join(it["Volume"] for it in backups), min(it["Snapshot"]["Time"] for it in backups)
     result = f"returns the services and {names} to {format_stamp(moment)}, and sets the newer data aside"
-    return [f"`swarm rollback -p {state.stack} {number} --with-data` {result}."]
+    return [f"`swarm rollback -p {state.stack} {number} --with-data` {result}.", *describe_first_attempt(state, number)]
 
 
 def advise_data_restore(history: list[Entry], number: int, volumes: Sequence[VolumeInfo]) -> list[str]:

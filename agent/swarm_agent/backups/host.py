@@ -149,7 +149,9 @@ class HostBackups:
             with _count_start(folder):
                 if part.job.committed and part.folder is not None:
                     async with self._shared.copying:  # two folders may overlap
-                        await host_folders.install(self._shared.engine, part.folder, folder, lambda it: note(step=it))
+                        await host_folders.install(
+                            self._shared.engine, part.folder, folder, part.job.started_at, lambda it: note(step=it)
+                        )
                     results = [PartResult(volume_id=part.volume_id)]
                 else:
                     results = await JobRun(self._shared, order, folder, lambda text: note(step=text), meeting).run()

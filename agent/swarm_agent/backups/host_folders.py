@@ -70,10 +70,12 @@ async def check_restore(engine: EngineHttp, folder: HostFolder, job_folder: Path
     room.require(path, max(size - present, 0))
 
 
-async def install(engine: EngineHttp, folder: HostFolder, job_folder: Path, step: Callable[[str], None]) -> None:
+async def install(
+    engine: EngineHttp, folder: HostFolder, job_folder: Path, started_at: str, step: Callable[[str], None]
+) -> None:
     """Give the folder the files that the job has downloaded. Raises ClusterError and OSError."""
     path = await locate(engine, folder, job_folder)
-    aside = job_folder.parents[1] / REPLACED / f"{folder.name}@{job_folder.name}"
+    aside = job_folder.parents[1] / REPLACED / f"{folder.name}@{started_at.partition('.')[0]}Z-{job_folder.name[:8]}"
     if not (job_folder / DATA).is_dir():
         raise BackupError("the restored files are gone")
     await _await_writers(engine, folder, step)

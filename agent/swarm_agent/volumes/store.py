@@ -9,7 +9,7 @@
         backups/ID/data                      the same for a restore
         repositories/NAME/                   a restic repository that the cluster keeps (backups/local_repository.py)
         working-copies/ID/data               a cache for the next backup (backups/working_copies.py)
-        replaced-folders/NAME@ID/            what a restore has replaced outside the managed volumes
+        replaced-folders/NAME@TIME-ID/       what a restore has replaced outside the managed volumes
         scratch/ID/data                      an import or export under way
         set-aside/ID/data, copy.json         data that was taken out of the engine
         trash/                               what is being deleted

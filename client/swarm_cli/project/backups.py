@@ -120,6 +120,9 @@ def _restore(session: Session, options: argparse.Namespace, output: Output) -> N
             output.confirm("Restore?", options.yes)
             operation.run()
     output.warn(follower.outcome.warnings)
-    output.heading("Nothing was changed." if options.dry_run else f"Stack {stack.name} has the data of {name}")
+    migrated = f", migrated again by {', '.join(operation.migrations)}" if operation.migrations else ""
+    output.heading(
+        "Nothing was changed." if options.dry_run else f"Stack {stack.name} has the data of {name}{migrated}"
+    )
     if options.form == "json":
         output.json(backup)

@@ -53,6 +53,7 @@ class StackRestore:
         self.backup: ProjectBackup = project_backups.choose_backup(self._project, term, follower.tell)
         self._digest = f"restore {self.backup['ID']}"
         self._order = Order(RESTORE, State(self._stack), Plan(), {})
+        self.migrations: list[str] = []  # that the plan runs again
 
     def join_running_release(self) -> bool:
         """Wait for the stack's turn. Return True if the same restore, whose client has gone, has done the work."""
@@ -80,7 +81,8 @@ class StackRestore:
         except ClientError as refusal:
             raise ClientError(f"{refusal}\nnothing was changed") from None
         self._order = Order(RESTORE, state, plan, {"Timeout": self._timeout}, None, self._digest, restore.list_steps())
-        return [*restore.describe(), *_describe_code(state, self.backup, version, migrations if restore.stops else [])]
+        self.migrations = [state.to_short_name(name) for name in migrations if restore.stops]
+        return [*restore.describe(), *_describe_code(state, self.backup, version, self.migrations)]
 
     def _read_values(self) -> dict[str, str]:
         plan = Plan()
@@ -143,7 +145,7 @@ def _check_newer_data(state: State, backup: ProjectBackup, running: Entry) -> It
 def _describe_code(state: State, backup: ProjectBackup, running: Entry, migrations: list[str]) -> Iterator[str]:
     number = backup["Deployment"]
     if migrations:
-        yield f"These migrations run again on the restored data: {', '.join(map(state.to_short_name, migrations))}."
+        yield f"These migrations run again on the restored data: {', '.join(migrations)}."
     if 0 < number < running.number and number not in running.repeats:
         yield f"The backup is of deployment {number}, and the services stay on deployment {running.number}."
         if backup["Before"]:

@@ -47,6 +47,8 @@ def describe_first_attempt(state: State, number: int) -> list[str]:
     """Return a line about the backup before an earlier release that has failed and gone back."""
     first = find_first_attempt(state.history, _find_entry(state.history, number)) or Entry()
     undone = find_undone_release(state.history, number) or Entry()
+    if has_restored_data([first], state.volumes):
+        return []
     return [
         f"Deployment {first.number} has failed earlier, and this backup has what it may have changed in the data. "
         f"`swarm backup restore -p {state.stack} {backup['Job'][:ID]}` goes back to before that."

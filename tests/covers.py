@@ -139,7 +139,6 @@ ROWS = (
     ("S/cluster/ui.py", "page_gateway"),
     ("A/webui/rollback.py A/status/deployments.py web/src/actions.tsx web/src/release.tsx", "page_releases"),
     ("A/webui/backups.py A/status/deployments.py web/src/actions.tsx web/src/backups.tsx", "page_backups"),
-    ("P/modules/swarm_backup* L/*/declared_backups.py L/*/backup_summaries.py A/webui/backups.py", "backup_frontends"),
     ("S/cluster/notify.py S/cluster/losses.py L/operations/diagnosis.py", "lost_host"),
     ("S/cluster/cluster.py", "last_night one_command"),
     ("S/cluster/state.py", "one_command"),

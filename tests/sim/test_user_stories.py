@@ -109,6 +109,20 @@ def test_visitors_who_meet_a_slow_old_version_while_it_starts_do_not_refute_it()
     assert "forward" not in release.text
 
 
+@pytest.mark.parametrize("looks", [3, 4])
+def test_a_cancelled_release_goes_forward_if_its_migration_has_broken_the_old_version(looks):
+    project = Project(healthcheck=True, database=True, migration=True, smoke_test=True, rolls_back=True, managers=True)
+    *_, release = check(project, Deploy(), Interrupt(flaw=Flaw.DROP, then="cancel", looks=looks), seed=6216)
+    assert "forward again" in release.error
+
+
+def test_an_election_does_not_fail_the_check_of_a_plan():
+    project = Project(proxy=True, migration=True, scheduled_job=True, visitors=True, managers=True)
+    election = Fault(strike=Strike.ELECTION, number=23, writes=False, late=True, follows=False)
+    *_, release = check(project, Deploy(flaw=Flaw.MIGRATION), Deploy(hurries=True, fault=election), seed=6161)
+    assert release.code == 0 and "cannot resolve image" in release.text
+
+
 def test_the_evidence_counts_the_requests_that_a_migration_has_failed():
     _, release = check(SHOP, Deploy(), Deploy(flaw=Flaw.DROP))
     assert release.code == 0 and "requests failed during the deployment" in release.text

@@ -40,6 +40,7 @@ NEEDLESS = (
 )
 REQUESTS = {
     **dict.fromkeys(("GET configs", "GET releases", "POST releases"), 1),
+    "GET stacks": 1,  # the data that has backups
     "GET variables": 2,  # for the files, and after the wait for another release
     "GET swarm": 2,
     "GET secrets": 2,

@@ -108,7 +108,7 @@ async def test_a_healthy_cluster_lists_its_volume_and_its_route(world):
 async def test_data_without_backups_is_a_problem_until_the_owner_decides(world):
     await world.store.update(lambda tx: tx.delete(DefaultBackups, DefaultBackups.ID))
     [problem] = world.look().summary.problems
-    assert problem.text == "its data has no backups" and "nothing saves rows" in problem.reason
+    assert problem.text == "some data has no backups" and "nothing saves rows" in problem.reason
     await world.put(DefaultBackups(id=DefaultBackups.ID))
     assert world.look().summary.state == "ok"
 

@@ -73,9 +73,15 @@ def advance_backup(look: Look, stored: ReleaseStep) -> Errand:
         ) from None
 
 
+def is_backed_up(look: Look, stored: ReleaseStep) -> bool:
+    """Return whether a finished backup of this release has the volumes that a step asks for."""
+    done = (it for it in look.steps if it.step.action is StepAction.BACK_UP and it.mark is Mark.DONE)
+    return any(it.jobs.keys() >= set(stored.step.volumes) for it in done)
+
+
 def _await_backup(look: Look, stored: ReleaseStep) -> Errand:
     step, backups = stored.step, [it for it in look.steps if it.step.action is StepAction.BACK_UP and it != stored]
-    if any(it.mark is Mark.DONE and it.jobs.keys() >= set(step.volumes) for it in backups):
+    if is_backed_up(look, stored):
         return Errand(partial(store_mark, stored=replace(stored, mark=Mark.DONE)), "backed up")
     if other := next((it for it in backups if it.mark is Mark.BEGUN), None):
         return advance_backup(look, other)

@@ -32,6 +32,7 @@ from swarm_client.resources.rollout import Stability
 from swarm_client.rules.remedies import advise_commands
 
 from . import errands, failures, readiness
+from .data_steps import is_backed_up
 from .look import Look, NextMove, StepFailed, Write, go_on, with_attempt, with_notice
 from .readiness import Convergence, Readiness
 from .sight import Sight, to_json
@@ -391,7 +392,7 @@ class Rollout:
         service, status = self._services.get(culprit, {}), self._statuses.get(culprit, Status(FAILED, ""))
         check, judge = answer_check_of(service), self._notes.judges.get(culprit)
         is_refuted = bool(status.evidence) and check.get("State") == "failed"
-        has_backups = not self._list_undone(StepAction.BACK_UP)
+        has_backups = all(is_backed_up(self._look, it) for it in self._list_undone(StepAction.BACK_UP))
         release = with_attempt(
             self._with_progress(),
             culprit=culprit,

@@ -5,11 +5,13 @@ from __future__ import annotations
 import base64
 import shlex
 from collections.abc import Iterator
+from functools import partial
 
 from ..api.answers import Json
 from ..api.caller import read_access_key
 from ..api.client import Client
 from ..api.failover import write_once
+from ..api.polling import retry_request
 from ..api.schema import PreviewRequest, Proposal, Rejection, SecretSpec
 from ..resources.routes import read_routes
 from ..resources.stack import NAMESPACE
@@ -50,7 +52,9 @@ def ask_cluster(client: Client, plan: Plan, at: Locate, preview: PreviewRequest 
 
 
 def _validate(client: Client, request: Json, **query: str) -> list[Rejection]:
-    return list(write_once(lambda: client.post("/swarm-agent/v1/validate", request, **query)))
+    """The cluster stores nothing, so the request is repeated through an election."""
+    ask = partial(write_once, lambda: client.post("/swarm-agent/v1/validate", request, **query))
+    return list(retry_request(ask, lambda error: error.transient, client.retry_seconds))
 
 
 def advise_one_grant(client: Client, findings: list[Finding]) -> list[str]:

@@ -130,9 +130,9 @@ def test_a_migration_gets_a_backup_that_a_rollback_restores(lab, shop, round_):
 
 
 def test_the_schedule_saves_all_volumes_together(lab, shop):
-    label = "swarm.backup.schedule=* * * * *"
+    labels = "--label-add=swarm.backup.schedule=* * * * *", "--label-add=swarm.backup.keep=100"
     for service in ("db", "app", "probe"):
-        shop.manager.docker("service", "update", "--detach", f"--label-add={label}", f"shop_{service}")
+        shop.manager.docker("service", "update", "--detach", *labels, f"shop_{service}")
     for count in range(1, ROUNDS + 1):
         eventually(
             lambda count=count: sum(it["Cause"] == "scheduled" for it in list_backups(shop)) >= count, 180, every=5
@@ -142,6 +142,17 @@ def test_the_schedule_saves_all_volumes_together(lab, shop):
     for backup in [it for it in list_backups(shop) if it["Cause"] == "scheduled"][:ROUNDS]:
         assert len({part["Time"] for part in backup["Volumes"].values()}) == 1
         restore(lab, shop, f"backup restore {backup['ID'][:8]}")
+
+
+def test_a_folder_that_the_task_does_not_see_is_not_backed_up(lab, shop):
+    host = lab.host("host3")
+    host.exec("mv /home/thumbs /home/former")
+    try:
+        assert "/home/thumbs is gone; mount its disk" in shop.type("swarm backup create 2>&1 || true")
+        host.exec("mkdir /home/thumbs")
+        assert "writes to another folder than the host" in shop.type("swarm backup create 2>&1 || true")
+    finally:
+        host.exec("mv --no-target-directory /home/former /home/thumbs")
 
 
 def test_a_restore_without_room_stops_nothing(lab, shop):

@@ -112,6 +112,7 @@ class BackupRun:
         for part in (it for it in self.order.parts if it.volume_id != STATE):
             if part.folder is not None:
                 sources[part.name] = await host_folders.locate(self.shared.engine, part.folder, self.folder)
+                await host_folders.require_same_folder(self.shared.engine, part.folder, sources[part.name])
             else:
                 sources[part.name] = await self.shared.volumes.data_of(part.volume_id, part.job.generation)
         return sources

@@ -23,6 +23,7 @@ from .errors import BackupError
 from .restic import DATA
 
 _IS_ASIDE = "set-aside"  # in the job's folder
+_CREATE = "mount its disk, or create the folder"
 WRITERS_WITHIN = 600.0  # seconds for a scheduled job's container to end
 
 
@@ -35,7 +36,7 @@ async def _find_path(engine: EngineHttp, folder: HostFolder) -> Path:
     if folder.path:
         found_path = await programs.run("chroot", HOST_ROOT, "realpath", "--", folder.path)
         if found_path.status:
-            raise BackupError(f"cannot find {folder.path}: {found_path.errors.strip()}")
+            raise BackupError(f"cannot find {folder.path}: {found_path.errors.strip()}; {_CREATE}")
         return HOST_ROOT / found_path.output.removesuffix("\n").lstrip("/")
     with suppress_refusal(404):
         found = await engine.get(dict[str, Any], f"/volumes/{folder.volume}")
@@ -48,12 +49,37 @@ async def _find_path(engine: EngineHttp, folder: HostFolder) -> Path:
 async def locate(engine: EngineHttp, folder: HostFolder, home: Path) -> Path:
     """Return the folder with the data. `home` is the agent's own folder. Raises ClusterError."""
     path = await _find_path(engine, folder)
+    if not path.exists():
+        raise BackupError(f"{folder.path or path} is gone; {_CREATE}")
     if not path.is_dir():
         remedy = f"mount its folder instead, or remove it from the label {PATHS}"
         raise BackupError(f"{folder.path or path} is no folder, and only a folder can be backed up; {remedy}")
     if any(map(path.samefile, Path(await asyncio.to_thread(os.path.realpath, home)).parents)):
         raise BackupError(f"{folder.path} contains the engine's data, so it cannot be backed up")
     return path
+
+
+async def require_same_folder(engine: EngineHttp, folder: HostFolder, path: Path) -> None:
+    """Raise BackupError if a container still writes to a folder that the host has since replaced or covered."""
+    for id_, writer in (await pause.writers_of(engine, [folder.path] if folder.path else [])).items():
+        with suppress_refusal(404):
+            container = await engine.get(dict[str, Any], f"/containers/{id_}/json")
+            targets = [it["Destination"] for it in container["Mounts"] if it["Source"].rstrip("/") == folder.path]
+            root = Path(f"/proc/{container['State']['Pid']}/root")
+            if writer.running and any(_is_other_folder(root, Path(target), path) for target in targets):
+                raise BackupError(
+                    f"container {id_[:12]} writes to another folder than the host now has at {folder.path}; "
+                    "save its files with docker cp, and restart it"
+                )
+
+
+def _is_other_folder(root: Path, target: Path, path: Path) -> bool:
+    """A link in the container would be followed on the host. A container that has just ended has no root."""
+    steps = [root / it.relative_to("/") for it in (target, *target.parents[:-1])]
+    try:
+        return not any(step.is_symlink() for step in steps) and not steps[0].samefile(path)
+    except OSError:
+        return False
 
 
 async def check_restore(engine: EngineHttp, folder: HostFolder, job_folder: Path, size: int) -> None:

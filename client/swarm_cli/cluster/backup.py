@@ -45,7 +45,7 @@ def add_commands(actions: Commands) -> None:
         "--to", metavar="NEW_VOLUME", default="", help="restore into this new volume, and leave VOLUME unchanged"
     )
     parser.add_argument("--node", default="", help="the host that gets the data (default: the volume's current host)")
-    parser.add_argument("--yes", action="store_true", help="replace the volume's data without asking")
+    parser.add_argument("-y", "--yes", action="store_true", help="replace the volume's data without asking")
     parser.add_argument(
         "--together", action="store_true", help="also restore the volumes that were backed up together with VOLUME"
     )
@@ -62,7 +62,7 @@ def add_expiry_options(parser: argparse.ArgumentParser, either: argparse._Mutual
     """Add --expire-now to the options of a backup that exclude each other."""
     purpose = "also delete all backups outside the retention rules, without waiting for their grace period"
     either.add_argument("--expire-now", action="store_true", help=purpose)
-    parser.add_argument("--yes", action="store_true", help="with --expire-now, do not ask for confirmation")
+    parser.add_argument("-y", "--yes", action="store_true", help="with --expire-now, do not ask for confirmation")
 
 
 def backup(

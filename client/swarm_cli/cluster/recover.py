@@ -26,7 +26,7 @@ def add_commands(actions: Commands) -> None:
     )
     parser.add_argument("--empty", action="store_true", help="let volumes without a backup of files start empty")
     add_allow_mix(parser)
-    parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
+    parser.add_argument("-y", "--yes", action="store_true", help="do not ask for confirmation")
 
 
 def recover(

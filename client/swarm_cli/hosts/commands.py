@@ -73,7 +73,7 @@ def _add_restore(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--abandon-volumes", action="store_true", help="continue even if some data has no backup")
     add_allow_mix(parser)
     parser.add_argument("--dry-run", action="store_true", help="install the first server, show the plan, and stop")
-    parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
+    parser.add_argument("-y", "--yes", action="store_true", help="do not ask for confirmation")
     _add_setup(parser)
 
 

@@ -247,6 +247,15 @@ async def test_a_migration_that_fails_again_names_the_backup_before_its_first_at
     assert f"`swarm backup restore -p shop {first}` goes back to before that" in await deploy(shop, 3, code=1)
 
 
+async def test_a_renamed_database_returns_to_its_old_image_together_with_its_data(shop, host):
+    labels = {"swarm.backup.repository": "/mnt/backups", "swarm.backup.password": "key"}
+    for name, image in (("db", "redis:3.0.6"), ("store", "redis:3.0.7")):
+        shop.write(1, {name: {"image": image, "volumes": ["a:/data"], "labels": labels}})
+        await shop("deploy --prune")
+    assert "may have converted" in await shop("rollback --dry-run", code=1)
+    assert "These volumes go back to backup" in await shop("rollback --with-data --dry-run")
+
+
 def test_a_failure_names_all_volumes_that_have_its_cause():
     errors = {"shop_b": "/a is no folder", "shop_a": "/a is no folder", "shop_c": "host1 has failed: /a is no folder"}
     assert describe_failure(errors) == "volumes shop_a, shop_b: /a is no folder"

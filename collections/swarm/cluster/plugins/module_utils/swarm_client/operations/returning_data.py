@@ -13,7 +13,7 @@ from ..api import polling
 from ..api.errors import ClientError
 from ..api.parts import labels_of
 from ..api.schema import DeploymentBackup, ProjectBackup, ProjectBackups, Started, StepSpec, VolumeRestoreRequest
-from ..deploy.changes import DeclareService
+from ..deploy.changes import DeclareService, Plan
 from ..deploy.data.ways_back import (
     advise_data_restore,
     find_undone_release,
@@ -46,11 +46,13 @@ class DataRestore:
     def volumes(self) -> list[str]:
         return list(self.backup["Volumes"])
 
-    def list_folder_users(self, state: State) -> set[str]:
-        """Return the services that mount a restored plain volume or path."""
+    def list_users(self, state: State, plan: Plan) -> set[str]:
+        """Return the services that get restored data, also those that the plan brings back under a former name."""
         sources = {it["Source"] for it in self.project["Volumes"] if it["IsFolder"] and it["Name"] in self.volumes}
-        mounts = {name: list_mounts(service["Spec"]) for name, service in state.services.items()}
-        return {name for name, own in mounts.items() if any(mount.get("Source") in sources for mount in own)}
+        sources.update(self.volumes)
+        mounts = {change.name: list_mounts(change.spec) for change in plan.services.values()}
+        planned = {name for name, own in mounts.items() if any(mount.get("Source") in sources for mount in own)}
+        return planned | {user for it in state.volumes if it["Name"] in sources for user in it["Services"]}
 
     def list_steps(self) -> list[PlannedStep]:
         """Return the steps before the services start again."""

@@ -206,10 +206,8 @@ class StackRollback:
             plan.notes += describe_first_attempt(state, self.entry.number)
 
     def _check_databases(self, plan: Plan) -> None:
-        restored = self._restore.volumes if self._restore is not None else []
         # The images of these get the data that they have had.
-        returning = {user for it in self._state.volumes if it["Name"] in restored for user in it["Services"]}
-        returning |= self._restore.list_folder_users(self._state) if self._restore is not None else set()
+        returning = self._restore.list_users(self._state, plan) if self._restore is not None else set()
         others = replace(plan, changes=[it for it in plan.services.values() if it.name not in returning])
         pull = None if self._options.dry_run else partial(pull_to_manager, self._services, tell=self._follower.tell)
         plan.findings += databases.check_databases(self._services, self._state, others, prefix_service, pull)

@@ -275,7 +275,8 @@ class StackRules:
             if restored is not None:  # else the cluster has found it, as a stack that had no history
                 require(after.runs(restored), 1, "a rollback has not restored its version", after.running)
             if restored is None or self._has_route(restored):  # else the plan has shown that the route goes
-                require("/" in after.pages or "/" not in act.before.pages, 1, "a rollback has taken the site down")
+                is_up = "/" in after.pages or after.cut_off
+                require(is_up or "/" not in act.before.pages, 1, "a rollback has taken the site down")
         entry = act.new_entry
         if self._unseen_rollback == (number,) and not result.struck:
             require(

@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 from swarm_agent.manager import history
 from swarm_agent.manager.orchestrator.tasks import replicas_of
-from swarm_agent.model.objects import Node, Service
+from swarm_agent.model.objects import Node, Service, Task
 from swarm_agent.model.service.depends_on import STACK as STACK_LABEL
 from swarm_agent.model.stack.deployments import Deployment
 
@@ -51,12 +51,22 @@ class Sight:
     entries: list[Deployment]
     has_all_hosts: bool
     others: dict[str, object]  # the specs of the other stack
+    cut_off: frozenset[str] = frozenset()  # the services whose tasks wait for a host that has just lost its power
 
     def runs(self, wanted):
         """Return whether these services have this code, with all replicas and no other containers."""
         lasting = {name: code for name, code in wanted.items() if code.program in LASTING}
         is_declared = wanted.items() <= self.declared.items()
-        return is_declared and all(self.running.get(it, []) == [lasting[it]] * self.replicas[it] for it in lasting)
+        counts = {it: len(self.running.get(it, ())) if it in self.cut_off else self.replicas[it] for it in lasting}
+        return is_declared and all(self.running.get(it, []) == [lasting[it]] * counts[it] for it in lasting)
+
+
+def list_cut_off(cluster, stack):
+    """Return the services with a task on a host without power. A release may have ended just before that loss."""
+    view = cluster.view
+    dark = {it.id for it in view.all(Node) if not cluster.hosts[it.description.hostname].powered}
+    tasks = (it for it in view.all(Task) if it.node_id in dark and it.status.state == "running")
+    return frozenset(task.service_name.removeprefix(f"{stack}_") for task in tasks)
 
 
 def look(cluster, stack=STACK):

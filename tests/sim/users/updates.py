@@ -153,11 +153,9 @@ class Update(Command):
         if result.code == 0:
             require(not (publisher.is_down and has_services), 1, "exit code 0, but the tag was not checked")
             version = _find_version(act.after)
-            # A release without changes can end before anybody notices that a host has just lost its power.
-            sights = [act.after, *[act.before] * result.has_lost_host]
-            require(any(it.runs(act.after.declared) for it in sights), 1, "exit code 0, but the services do not run")
+            require(act.after.runs(act.after.declared), 1, "exit code 0, but the services do not run")
             require(version.is_good or version == former, 1, "exit code 0 for a bad version")
-            is_up = any("/" in it.pages for it in sights)
+            is_up = "/" in act.after.pages or act.after.cut_off
             require(is_up or "/" not in act.before.pages, 1, "exit code 0, but the site is down")
             require(not due or version.number >= due[0].number, 1, "exit code 0, but a due version has not arrived")
         elif act.is_undisturbed and not publisher.is_down:

@@ -16,7 +16,7 @@ from swarm_agent.model.volume.volumes import Volume, VolumeState
 from .backup_jobs import FILES
 from .project import STACK, VOLUME, Flaw, Version
 from .rules import Act, ServiceRules, StackRules, judge_client, list_advice, require
-from .sight import NEIGHBOUR, Code, look
+from .sight import NEIGHBOUR, Code, list_cut_off, look
 
 SERVICE = "solo"  # of swarm_service; it belongs to no stack
 TIMEOUT = 100  # seconds, for each command
@@ -88,7 +88,8 @@ class User:
         result = judge_client(result, releases[-1] if releases else None)
         migrations = [it.version for it in cluster.programs.started[started:] if it.program == "migrate"]
         self.terminal.results[-1] = replace(self.terminal.results[-1], entries=cluster.store.index - first_entry)
-        act = Act(before, result, look(cluster, stack), len(seconds), migrations)
+        cut_off = list_cut_off(cluster, stack) if result.has_lost_host else frozenset()
+        act = Act(before, result, replace(look(cluster, stack), cut_off=cut_off), len(seconds), migrations)
         # The release has ended by now. `Interrupt` follows the advice to cancel it while it runs.
         self.advice = [it for it in list_advice(running.result().error) if not it.startswith("cancel")]
         self.rules.judge_any(act, may_wait)

@@ -84,8 +84,8 @@ async def test_a_repeated_restore_keeps_the_writes_since_the_first(user):
 @on_two_hosts
 async def test_two_tasks_at_once_restore_once(user):
     options = {"state": "restored", "backup": (await play())["backup"]["id"]}
-    plan = await ask_page(page.restore_backup, options["backup"], None)
-    await ask_page(page.restore_backup, options["backup"], plan.digest)
+    plan = await ask_page(page.restore_backup, options["backup"], "anna", None)
+    await ask_page(page.restore_backup, options["backup"], "anna", plan.digest)
     late = await play(**options)
     assert not late["changed"] and "has been restoring" in str(late["warnings"]) and count_restores(user) == 1
 
@@ -112,7 +112,7 @@ async def test_the_data_of_an_undone_version_needs_consent(user):
     refused = await play(**options)
     assert f"database:{STACK}" in refused["msg"] and not refused["changed"]
     with pytest.raises(swarm_client.ClientError, match="may have converted it"):
-        await ask_page(page.restore_backup, options["backup"], None)
+        await ask_page(page.restore_backup, options["backup"], "anna", None)
     assert (await play(check=True, allow=[f"database:{STACK}"], **options))["changed"]
 
 
@@ -143,9 +143,9 @@ async def test_a_program_makes_lists_and_restores_a_backup(user):
 @on_two_hosts
 async def test_the_page_submits_a_confirmed_plan_once_and_words_each_step(user):
     backup = (await play())["backup"]["id"]
-    plan = await ask_page(page.restore_backup, backup, None)
+    plan = await ask_page(page.restore_backup, backup, "anna", None)
     await asyncio.sleep(120)  # the plan names the backup's age
-    await ask_page(page.restore_backup, backup, plan.digest)
+    await ask_page(page.restore_backup, backup, "anna", plan.digest)
     texts = []
     while rows := releases_of(user.cluster.view, STACK):
         texts.append(rows[0].text)
@@ -154,7 +154,7 @@ async def test_the_page_submits_a_confirmed_plan_once_and_words_each_step(user):
     for words in ("downloading and verifying", "replacing the data", "starting the services"):
         assert any(words in text for text in texts), set(texts)
     with pytest.raises(swarm_client.ClientError, match="has changed since this plan"):
-        await ask_page(page.restore_backup, backup, plan.digest)
+        await ask_page(page.restore_backup, backup, "anna", plan.digest)
     assert count_restores(user) == 1
 
 
@@ -175,7 +175,9 @@ async def test_status_says_why_a_restore_has_failed(user):
 @on_two_hosts
 async def test_a_restore_that_leaves_the_services_stopped_is_a_problem_until_the_task_is_repeated(user):
     backup, cluster = (await play())["backup"]["id"], user.cluster
-    await ask_page(page.restore_backup, backup, (await ask_page(page.restore_backup, backup, None)).digest)
+    await ask_page(
+        page.restore_backup, backup, "anna", (await ask_page(page.restore_backup, backup, "anna", None)).digest
+    )
     await cluster.until(lambda: "replacing" in releases_of(cluster.view, STACK)[0].text)
     cluster.cut_power("host3")
     await asyncio.sleep(3)

@@ -60,7 +60,8 @@ def test_a_rollback_takes_the_backup_before_the_release_that_it_undoes():
     converted = Publish(flaw=Flaw.DROP_AND_CRASH), Update()
     *earlier, rollback = check(WIKI, SetDefaultBackups(), Install(), *failed, *converted, ReturnWithData())
     made = [it.text.partition("Made backup ")[2][:8] for it in earlier if "Made backup" in it.text]
-    assert rollback.code == 0 and f"go back to backup {made[1]}" in rollback.text and made[0] not in rollback.text
+    assert rollback.code == 0 and f"go back to backup {made[1]}" in rollback.text
+    assert f"{made[0]}` goes back to before that" in rollback.text
 
 
 def test_a_rollback_refuses_the_backup_of_a_later_version():

@@ -28,7 +28,7 @@ def test_the_printed_command_undoes_a_conversion_and_the_digest_is_not_tried_aga
     steps = Install(has_files=has_files), SetDefaultBackups(), CONVERTS_AND_FAILS, Update(), ReturnWithData(), Update()
     *_, failure, rollback, update = check(WIKI, *steps)
     assert (failure.code, rollback.code, update.code) == (1, 0, 0)
-    assert "That discards all that shop_db has written" in rollback.text and "web does not get" in update.text
+    assert "That discards all that was written there" in rollback.text and "web does not get" in update.text
 
 
 @pytest.mark.parametrize("number", range(1, 5))

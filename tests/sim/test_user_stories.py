@@ -60,7 +60,7 @@ def test_the_outage_of_one_release_does_not_excuse_the_next():
 def test_a_release_goes_forward_again_if_going_back_is_worse(has_proxy):
     project = replace(SHOP, proxy=has_proxy)
     _, release, rollback, repair = check(project, Deploy(), Deploy(flaw=Flaw.DROP_AND_WORKER), RollBack(), Deploy())
-    assert "went forward again" in release.error and "swarm volume restore" in release.error
+    assert "went forward again" in release.error and "1 --with-data" in release.error
     assert (rollback.code, repair.code) == (1, 0) and "nothing was changed" in rollback.error
 
 
@@ -86,7 +86,7 @@ def test_a_lock_that_outlives_its_job_is_reported_and_does_not_excuse_the_next_r
 def test_a_backend_that_the_proxy_cannot_reach_goes_back_in_seconds(flaw):
     _, release = check(SHOP, Deploy(), Deploy(flaw=flaw))
     assert release.code == 1 and "the site answers as before" in release.error
-    assert "new schema" not in release.text and "volume restore" not in release.text
+    assert "new schema" not in release.text and "--with-data" not in release.text
 
 
 def test_a_proxy_gets_new_tasks_as_soon_as_its_pruned_backend_is_back():
@@ -215,11 +215,10 @@ def test_the_errors_of_the_release_before_the_last_good_one_excuse_nothing():
     assert last.code == 1
 
 
-@pytest.mark.parametrize("attempts", [[], [Deploy(flaw=Flaw.MIGRATION)]])
-def test_one_rollback_returns_once_the_data_is_restored(attempts):
-    steps = Deploy(), Deploy(flaw=Flaw.DROP_AND_WORKER), FollowAdvice(), *attempts, RollBack()
-    _, _, restore, *_, rollback = check(Project(worker=True, database=True, migration=True), *steps)
-    assert "volume restore" in restore.line and rollback.code == 0 and "volume restore" not in rollback.text
+def test_the_advised_rollback_returns_the_old_version_and_its_data():
+    steps = Deploy(), Deploy(flaw=Flaw.DROP_AND_WORKER), FollowAdvice()
+    *_, rollback = check(Project(worker=True, database=True, migration=True), *steps)
+    assert "--with-data" in rollback.line and rollback.code == 0 and "runs deployment 1" in rollback.text
 
 
 def test_a_first_route_is_checked_again_after_its_backend_is_pruned():

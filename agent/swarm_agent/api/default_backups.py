@@ -138,10 +138,10 @@ def _describe_folders(view: Reader, setting: DefaultBackups) -> Iterator[Default
 
 
 def _describe(view: Reader, setting: DefaultBackups) -> DefaultBackupsReport:
-    own, volumes = backup_plans.list_labelled(view), []
+    own = backup_plans.list_labelled(view)
     planned = replace(setting, password_secret=setting.password_secret or "-")
     covered = backup_plans.list_defaults(view, planned, own)
-    volumes += _describe_folders(view, planned)
+    volumes = list(_describe_folders(view, planned))
     for info in listing.listing(view):
         volume, use = view.get(Volume, info.id), covered.get(info.name)
         if info.name in own or volume is None or previews.find_owner(view, volume):

@@ -201,8 +201,9 @@ def test_the_offsite_copy_brings_one_instant_back_after_the_loss_of_all_hosts(la
     lab.host("host3").exec("mkdir -p /home/thumbs /srv/cache")
     servers = " ".join(f"root@{host.address}" for host in lab)
     command = f"swarm restore {repository} {servers} --keys-file s3.keys --password-file ~/swarm-state-*.key --yes"
-    said = shop.type(f"PATH=$PATH:{os.path.dirname(sys.executable)} {command} 2>&1")
-    assert "is skipped" in said
+    said = shop.type(f"PATH=$PATH:{os.path.dirname(sys.executable)} {command} --abandon-volumes 2>&1")
+    assert "is skipped" in said and "NOT restored" not in said
+    assert "folder /home/thumbs (until you run `swarm backup restore`) and folder /srv/cache." in said
     rows = eventually(lambda: read_rows(shop), 300, every=3)
     assert not rows - set(lab.host("host3").exec("ls /var/lib/docker/volumes/shop_files/_data").lines)
 

@@ -40,6 +40,7 @@ from .offsite import as_listed
 from .restic import Restic
 
 _AT_ONCE = 4  # repositories; restic takes about 60 MiB to open one
+_UNTIL_RESTORE = " (until you run `swarm backup restore`)"
 
 
 class SavedHost(Object, frozen=True):
@@ -87,7 +88,7 @@ class SavedContents(Object, frozen=True):
     services: list[str] = always(list)
     access_keys: list[AccessKey] = always(list)
     page_tokens: list[str] = always(list)  # their names
-    unmanaged: dict[str, list[str]] = always(dict)  # by service: the volumes and folders that no backup has
+    unmanaged: dict[str, list[str]] = always(dict)  # by service: the volumes and folders that no recovery restores
     built: dict[str, str] = always(dict)  # the project of each service whose image or content no registry has
     unknown_volumes: list[str] = always(list)  # they have repositories, but the state is older or newer than they are
     unlisted: list[str] = always(list)  # why there may be more of them
@@ -96,7 +97,8 @@ class SavedContents(Object, frozen=True):
 def read(view: Reader, place: str, keys: bytes) -> SavedContents:
     """`place` and `keys` are those of the repository that the state came from. Blocks."""
     volumes = asyncio.run(_volumes(view, place, keys))
-    unknown, errors = _unknown_volumes(view, place, keys, {volume.name for volume in volumes})
+    known = {volume.name for volume in volumes} | {it.folder.name for it in view.all(BackupState) if it.folder}
+    unknown, errors = _unknown_volumes(view, place, keys, known)
     return replace(without_volumes(view, place), volumes=volumes, unknown_volumes=unknown, unlisted=errors)
 
 
@@ -171,7 +173,15 @@ def _unmanaged(view: Reader, service: Service) -> list[str]:
     tasks = [task for task in view.find(Task, service_id=service.id) if is_live(task)]
     volumes = {name for task in tasks for name in mounts_of(task) if records.by_name(view, name) is None}
     folders = {path for task in tasks for path in host_folders(task) if _writes(task, path)}
-    return [*(f"volume {name}" for name in sorted(volumes)), *(f"folder {path}" for path in sorted(folders))]
+    found = [*(("volume", name) for name in sorted(volumes)), *(("folder", path) for path in sorted(folders))]
+    saved = _list_saved_folders(view)
+    return [f"{kind} {name}" + (_UNTIL_RESTORE if name in saved else "") for kind, name in found]
+
+
+def _list_saved_folders(view: Reader) -> set[str]:
+    """Return the plain volumes and the paths whose backups have survived the hosts."""
+    states = (it for it in view.all(BackupState) if it.plan.repository != CLUSTER or offsite.is_covered(view, it))
+    return {source for it in states if it.folder and it.last for source in (it.folder.volume, it.folder.path)}
 
 
 def _writes(task: Task, path: str) -> bool:

@@ -1,6 +1,6 @@
 """What is really the case in the cluster at one moment, whatever the product says."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from swarm_agent.manager import history
@@ -51,22 +51,26 @@ class Sight:
     entries: list[Deployment]
     has_all_hosts: bool
     others: dict[str, object]  # the specs of the other stack
-    cut_off: frozenset[str] = frozenset()  # the services whose tasks wait for a host that has just lost its power
+    cut_off: dict[str, list[Code]] = field(default_factory=dict)  # see `list_cut_off`
 
     def runs(self, wanted):
         """Return whether these services have this code, with all replicas and no other containers."""
         lasting = {name: code for name, code in wanted.items() if code.program in LASTING}
         is_declared = wanted.items() <= self.declared.items()
-        counts = {it: len(self.running.get(it, ())) if it in self.cut_off else self.replicas[it] for it in lasting}
-        return is_declared and all(self.running.get(it, []) == [lasting[it]] * counts[it] for it in lasting)
+        found = {name: self.running.get(name, []) + self.cut_off.get(name, []) for name in lasting}
+        return is_declared and all(found[name] == [code] * self.replicas[name] for name, code in lasting.items())
 
 
 def list_cut_off(cluster, stack):
-    """Return the services with a task on a host without power. A release may have ended just before that loss."""
-    view = cluster.view
-    dark = {it.id for it in view.all(Node) if not cluster.hosts[it.description.hostname].powered}
-    tasks = (it for it in view.all(Task) if it.node_id in dark and it.status.state == "running")
-    return frozenset(task.service_name.removeprefix(f"{stack}_") for task in tasks)
+    """Return, by service, the code of the tasks that ran on a host whose loss of power the leader has not yet noticed."""
+    view, cut_off = cluster.view, {}
+    ready = [node for node in view.all(Node) if node.status.state == "ready"]
+    dark = {node.id for node in ready if not cluster.hosts[node.description.hostname].powered}
+    for task in view.all(Task):
+        if task.node_id in dark and task.status.state == task.desired_state == "running":
+            name = task.service_name.removeprefix(f"{stack}_")
+            cut_off.setdefault(name, []).append(Code.from_container(task.spec.container))
+    return cut_off
 
 
 def look(cluster, stack=STACK):

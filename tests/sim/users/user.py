@@ -88,7 +88,7 @@ class User:
         result = judge_client(result, releases[-1] if releases else None)
         migrations = [it.version for it in cluster.programs.started[started:] if it.program == "migrate"]
         self.terminal.results[-1] = replace(self.terminal.results[-1], entries=cluster.store.index - first_entry)
-        cut_off = list_cut_off(cluster, stack) if result.has_lost_host else frozenset()
+        cut_off = list_cut_off(cluster, stack) if result.has_lost_host else {}
         act = Act(before, result, replace(look(cluster, stack), cut_off=cut_off), len(seconds), migrations)
         # The release has ended by now. `Interrupt` follows the advice to cancel it while it runs.
         self.advice = [it for it in list_advice(running.result().error) if not it.startswith("cancel")]

@@ -46,14 +46,20 @@ services:
       - |
         trap exit TERM; while sleep 0.05; do
           name=$$(date +%s)-$$((n += 1)); echo > /files/$$name; echo > /thumbs/$$name; echo > /cache/$$name
+          echo $$name >> /index
           echo "insert into uploads values ('$$name');"
         done | psql -q -v ON_ERROR_STOP=1 & wait $$!
-    volumes: [files:/files, /home/thumbs:/thumbs, /srv/cache:/cache, {type: tmpfs, target: /var/lib/postgresql/data}]
+    volumes:
+      - files:/files
+      - /home/thumbs:/thumbs
+      - /home/index:/index
+      - /srv/cache:/cache
+      - {type: tmpfs, target: /var/lib/postgresql/data}
     depends_on: {migrate: {condition: service_completed_successfully}}
     deploy:
       placement: {constraints: [node.hostname==host3]}
       update_config: {monitor: 1s}
-      labels: {swarm.backup.paths: /thumbs}
+      labels: {swarm.backup.paths: "/thumbs,/index"}
   probe:
     image: alpine
     command: [sh, -c, "while sleep 1; do date > /state/seen; done"]
@@ -71,7 +77,7 @@ def shop(lab, tmp_path_factory):
     postgres.build(manager, home / "image")
     shop = deploying.RemoteProject(manager, home / "shop", deploying.laptop(lab, home, manager) | {"HOME": str(home)})
     shop.write("compose.yaml", FILE)
-    lab.host("host3").exec("mkdir -p /home/thumbs /srv/cache")  # the agent's sandbox hides /home
+    lab.host("host3").exec("mkdir -p /home/thumbs /srv/cache; touch /home/index")  # the agent's sandbox hides /home
     shop.type("swarm backup on --yes")
     shop.deploy()
     return shop
@@ -90,6 +96,7 @@ def require_files(lab, shop):
     rows, host = read_rows(shop), lab.host("host3")
     for folder in ("/var/lib/docker/volumes/shop_files/_data", "/home/thumbs"):
         assert rows and not rows - set(host.exec("ls", folder).lines)
+    assert not rows - set(host.exec("cat /home/index").lines)
     return rows
 
 
@@ -109,7 +116,8 @@ def test_a_backup_has_all_local_data_and_names_the_rest(shop):
     output = shop.type("swarm backup create 2>&1")
     assert "no backup has /cache of shop_app: a path of the host; add /cache to the label swarm.backup.paths" in output
     names = [re.sub(r"-\w{6}", "", name) for name in list_backups(shop)[-1]["Volumes"]]
-    assert names == ["shop_data", "shop_files", "shop_state.host1", "shop_state.host2", "shop_thumbs.host3"]
+    folders = ["shop_index.host3", "shop_state.host1", "shop_state.host2", "shop_thumbs.host3"]
+    assert names == ["shop_data", "shop_files", *folders]
     assert "/srv/cache" in shop.type("swarm backup status")
 
 
@@ -150,9 +158,25 @@ def test_a_folder_that_the_task_does_not_see_is_not_backed_up(lab, shop):
     try:
         assert "/home/thumbs is gone; mount its disk" in shop.type("swarm backup create 2>&1 || true")
         host.exec("mkdir /home/thumbs")
-        assert "writes to another folder than the host" in shop.type("swarm backup create 2>&1 || true")
+        assert "writes to another folder or file than the host" in shop.type("swarm backup create 2>&1 || true")
     finally:
         host.exec("mv --no-target-directory /home/former /home/thumbs")
+
+
+def test_a_path_on_a_disk_that_is_not_mounted_is_not_backed_up(lab, shop):
+    host = lab.host("host3")
+    host.exec("echo '/dev/vdb /home ext4 nofail 0 2' >> /etc/fstab")
+    try:
+        assert "the disk /home of /etc/fstab, which is not mounted" in shop.type("swarm backup create 2>&1 || true")
+    finally:
+        host.exec("sed -i '$d' /etc/fstab")
+
+
+def test_a_restore_brings_back_a_deleted_folder_and_file(lab, shop):
+    shop.type("swarm backup create")
+    lab.host("host3").exec("mv /home/thumbs /home/index /tmp")
+    shop.type("swarm backup restore --yes")
+    require_files(lab, shop)
 
 
 def test_a_restore_without_room_stops_nothing(lab, shop):
@@ -198,12 +222,12 @@ def test_the_offsite_copy_brings_one_instant_back_after_the_loss_of_all_hosts(la
     lab = Lab()
     for host in lab:
         host.engine("load", "--input", str(images), timeout=300)
-    lab.host("host3").exec("mkdir -p /home/thumbs /srv/cache")
+    lab.host("host3").exec("mkdir -p /home/thumbs /srv/cache")  # the engine makes a folder of /home/index
     servers = " ".join(f"root@{host.address}" for host in lab)
     command = f"swarm restore {repository} {servers} --keys-file s3.keys --password-file ~/swarm-state-*.key --yes"
     said = shop.type(f"PATH=$PATH:{os.path.dirname(sys.executable)} {command} --abandon-volumes 2>&1")
     assert "is skipped" in said and "NOT restored" not in said
-    assert "folder /home/thumbs (until you run `swarm backup restore`) and folder /srv/cache." in said
+    assert "folder /home/thumbs (until you run `swarm backup restore`)" in said and "folder /srv/cache" in said
     rows = eventually(lambda: read_rows(shop), 300, every=3)
     assert not rows - set(lab.host("host3").exec("ls /var/lib/docker/volumes/shop_files/_data").lines)
 

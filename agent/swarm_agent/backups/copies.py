@@ -33,6 +33,9 @@ from .meeting import Alone, Meeting
 HOST_ROOT = Path("/proc/1/root")
 """The host's files as containers get them. The agent's sandbox hides some, such as /home and /tmp."""
 
+SINGLE_FILE = "swarm-single-file"
+"""The only entry of the copy of a path that is a file."""
+
 ATTEMPTS = 3
 PATIENCE = 5.0  # seconds for which a host keeps its containers paused for the sake of the other hosts
 FRESH = 1.0  # seconds that a host may wait for the others without copying again
@@ -55,7 +58,7 @@ class FolderCopy:
 
     async def measure_lack(self) -> int:
         """Return the bytes that the copy needs for sure. An existing one grows under `room.guarded`."""
-        return 0 if self._is_begun else (await programs.measure(self.source)).size
+        return 0 if self._is_begun else await measure_size(self.source)
 
     async def approach(self) -> None:
         if self._is_begun:
@@ -68,16 +71,29 @@ class FolderCopy:
         await self.rounds.finish(self._carry)
 
     async def _carry(self, run: rsync.Run) -> Outcome:
+        if await asyncio.to_thread(self.source.is_file):  # `Rounds` tracks no file, so the last run reads all of it
+            self.target.mkdir(exist_ok=True)
+            return await run_rsync(self.source, self.target / SINGLE_FILE, run)
         if run.unlink:
             await rsync.unlink_shared(self.target)
         return await run_rsync(self.source, self.target, run)
 
 
+async def measure_size(path: Path) -> int:
+    """Return the bytes that a file or a folder takes on its disk."""
+    if await asyncio.to_thread(path.is_file):
+        return (await asyncio.to_thread(path.stat)).st_blocks * 512
+    return (await programs.measure(path)).size
+
+
 async def run_rsync(source: Path, target: Path, run: rsync.Run) -> Outcome:
-    """Copy on this host. A newer rsync resolves links itself, and would take HOST_ROOT for the agent's own root."""
+    """Copy a folder or a file on this host.
+
+    A newer rsync resolves links itself, and would take HOST_ROOT for the agent's own root."""
     within = ["chroot", str(HOST_ROOT)] if HOST_ROOT in (*source.parents, *target.parents) else []
-    folders = [f"{str(folder).removeprefix(str(HOST_ROOT))}/" for folder in (source, target)]
-    arguments = [*within, programs.require("rsync"), *run.arguments, *folders]
+    ending = "" if await asyncio.to_thread(source.is_file) else "/"
+    paths = [str(path).removeprefix(str(HOST_ROOT)) + ending for path in (source, target)]
+    arguments = [*within, programs.require("rsync"), *run.arguments, *paths]
     return await programs.run("setpriv", "--pdeathsig", "TERM", *arguments, stdin=run.stdin)
 
 

@@ -171,6 +171,11 @@ class ContainerSpec(Object, frozen=True):
     oom_score_adj: int = 0
 
     @property
+    def has_healthcheck(self) -> bool:
+        """Whether the spec itself has a test. The image may have one too."""
+        return self.healthcheck is not None and self.healthcheck.test[:1] not in ([], ["NONE"])
+
+    @property
     def stop_grace_seconds(self) -> int:
         """Whole seconds that the engine waits between stop signal and SIGKILL; rounded up."""
         return math.ceil((STOP_GRACE_PERIOD if self.stop_grace_period is None else self.stop_grace_period) / SECOND)

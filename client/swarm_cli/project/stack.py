@@ -19,7 +19,7 @@ from swarm_client.deploy.data.writes import WRITES
 from swarm_client.deploy.desired import RUN_STACK
 from swarm_client.project.inputs import identify_checkout
 from swarm_client.project.origin import read_checkout
-from swarm_client.resources import repositories
+from swarm_client.resources import releases, repositories
 from swarm_client.resources.history import read_history
 from swarm_client.resources.previews import find_preview
 from swarm_client.rules.findings import Finding
@@ -107,7 +107,11 @@ class Stack:
         """A line about those that have 0 replicas, if there are any."""
         names = [self.short(it) for it in services if replicas_of(it["Spec"]) == 0]
         fact = f"{', '.join(names)} {'are' if names[1:] else 'is'} stopped"
-        return [f"{fact}; use `swarm start {' '.join(names)}`"] if names else []
+        if not names:
+            return []
+        if releases.find_open(self.client, self.name):
+            return [f"{fact}, and a release or restore still runs; see `swarm status`"]
+        return [f"{fact}; use `swarm start {' '.join(names)}`"]
 
     def anonymous_data(self, services: list[Service]) -> Iterator[Finding]:
         """Says what would go with these services' tasks. `swarm deploy` avoids most anonymous volumes, but

@@ -62,7 +62,7 @@ class Sight:
 
 
 def list_cut_off(cluster, stack):
-    """Return, by service, the code of the tasks that ran on a host whose loss of power the leader has not yet noticed."""
+    """Return, by service, the code of the tasks on a host whose loss of power the leader has not yet noticed."""
     view, cut_off = cluster.view, {}
     ready = [node for node in view.all(Node) if node.status.state == "ready"]
     dark = {node.id for node in ready if not cluster.hosts[node.description.hostname].powered}

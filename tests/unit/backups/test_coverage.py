@@ -112,7 +112,7 @@ def test_a_bound_volume_is_included_and_a_path_of_the_host_only_with_its_label(s
     shop.add("web", bound, bind("/srv/media/", Target="/media"), bind("/srv/tmp"), labels=LOCAL, paths="/media")
     assert sorted(use.folder.path for use in shop.covered().values()) == ["/srv/bound", "/srv/media"]
     assert {target: it.remedy for target, it in shop.unprotected().items()} == {
-        "/host": "add /host to the label swarm.backup.paths, if it is a folder"
+        "/host": "add /host to the label swarm.backup.paths"
     }
 
 

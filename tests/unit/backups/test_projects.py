@@ -73,6 +73,14 @@ async def test_a_failure_before_the_pause_ends_the_jobs_of_the_other_hosts(shop)
     assert shop.orders("host1") == [] and "volume wal failed: wrong password" in shop.health().problem
 
 
+async def test_each_job_names_the_host_that_the_backup_waits_for(shop):
+    await shop.deploy(db=NIGHTLY, wal=NIGHTLY)
+    await shop.call("POST", BACKUPS)
+    await shop.power("host2", "down")
+    await shop.loop.reconcile()
+    assert {it["Step"] for it in (await shop.call("GET", BACKUPS))["Volumes"]} == {"waiting for host2, which is down"}
+
+
 async def test_the_last_attempt_saves_each_volume_alone_and_status_says_so(shop):
     await shop.deploy(db=NIGHTLY, wal=NIGHTLY)
     await shop.power("host2", "down")

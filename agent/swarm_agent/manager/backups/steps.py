@@ -112,6 +112,24 @@ def follow_job(
     tx: Tx, state: BackupState, volume: Volume, progress: JobProgress | None, rng: random.Random
 ) -> BackupState:
     """Return the state after its job's progress or result. `progress` comes from the job's host."""
+    state = _advance_job(tx, state, volume, progress, rng)
+    if state.job is not None and (host := _find_lost_host(tx, state.job)):
+        return replace(state, job=replace(state.job, step=f"waiting for {host}, which is down"))
+    return state
+
+
+def _find_lost_host(view: Reader, job: Job) -> str:
+    """Return the name of a host that is down, and that the job or one of its partners needs; otherwise ""."""
+    partners = (view.get(BackupState, volume_id) for volume_id in job.partner_jobs)
+    for member in (job, *(state.job for state in partners if state is not None and state.job is not None)):
+        if jobs.is_lost(view, member.node_id):
+            return records.hostname(view, member.node_id)
+    return ""
+
+
+def _advance_job(
+    tx: Tx, state: BackupState, volume: Volume, progress: JobProgress | None, rng: random.Random
+) -> BackupState:
     job = state.job
     if job is None:
         return state

@@ -61,7 +61,7 @@ def _explain(view: Reader, service: Service, mount: Mount) -> tuple[str, str]:
         return f"the label {backup_labels.DEFAULT} is false", "remove that label"
     plan = backup_labels.plan_of({backup_labels.REPOSITORY: "cluster", backup_labels.PASSWORD: "-"} | labels)
     if mount.type == "bind" and (plan is None or not plan.lists_path(mount.target)):
-        return "a path of the host", f"add {mount.target} to the label {backup_labels.PATHS}, if it is a folder"
+        return "a path of the host", f"add {mount.target} to the label {backup_labels.PATHS}"
     if mount.type == "volume" and plan is not None and plan.targets and mount.target not in plan.targets:
         return f"the label {backup_labels.VOLUMES} leaves it out", f"add {mount.target} to that label"
     return "no task has used it yet, another service's labels leave it out, or the hosts define it with options", ""

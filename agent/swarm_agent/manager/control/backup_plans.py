@@ -139,13 +139,13 @@ def list_defaults(view: Reader, setting: DefaultBackups, labelled: Container[str
 
 def _rank_claim(service: Service, *, is_reader: bool) -> tuple[bool, ...]:
     """A restore test starts the first service, without a network. So that is the one with the best check."""
-    labels, check = service.spec.labels, service.spec.task_template.container.healthcheck
+    labels = service.spec.labels
     return (
         not backup_labels.adjusts_default(labels),
         backup_labels.VERIFY_COMMAND not in labels,
         service.job_status is not None,
         is_reader,
-        check is None or check.test[:1] in ([], ["NONE"]),
+        not service.spec.task_template.container.has_healthcheck,
         bool(dependencies(labels)),
     )
 

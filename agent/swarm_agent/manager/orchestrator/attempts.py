@@ -79,10 +79,8 @@ def finished_slots(service: Service, tasks: Sequence[Task]) -> int:
 def _runs_once(service: Service) -> bool:
     """Restarts or a health check are signs of a server, whose missing task must show."""
     spec = service.spec.task_template
-    check = spec.container.healthcheck
-    is_probed = check is not None and check.test[:1] not in ([], ["NONE"])
     may_end = _runs_until_success(service.spec) or restart_policy(spec).condition == "none"
-    return service.job_status is not None or (may_end and not is_probed)
+    return service.job_status is not None or (may_end and not spec.container.has_healthcheck)
 
 
 def count_attempts(new: Task, history: Sequence[Task]) -> Attempts | None:

@@ -167,8 +167,7 @@ def _is_up(task: Task, condition: Condition) -> bool:
         return is_running(task)
     if follows_compose(task.service_labels):  # it reports its process when other tasks can reach it
         return task.status.container_status is not None and task.status.container_status.pid > 0
-    check = task.spec.container.healthcheck
-    return check is not None and check.test[:1] not in ([], ["NONE"])
+    return task.spec.container.has_healthcheck
 
 
 def _ran_to_its_end(service: Service, tasks: Sequence[Task]) -> bool:

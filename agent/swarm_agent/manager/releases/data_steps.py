@@ -184,5 +184,5 @@ def _follow_restores(look: Look, stored: ReleaseStep, last_notice: str) -> Erran
 
 
 def _raise_failure(outcomes: Mapping[str, JobOutcome]) -> None:
-    for name in sorted((it for it in outcomes if outcomes[it].error), key=lambda it: len(outcomes[it].error)):
-        raise StepFailed(f"the restore of volume {name} failed: {outcomes[name].error}")
+    if errors := {name: outcome.error for name, outcome in outcomes.items() if outcome.error}:
+        raise StepFailed(f"the restore failed: {describe_failure(errors)}")

@@ -380,9 +380,9 @@ class _Judge:
             return []
         is_due = (_is_refuted(first) or first.cause) and not list_running_jobs(self._state)
         lines = advise_rollback_with_data(self._state, number) if is_due and not self._release.cancelled_by else []
-        return lines + (
-            advise_data_restore(self._state.history, number, self._state.volumes) if _is_refuted(first) else []
-        )
+        if lines or not _is_refuted(first):
+            return lines
+        return advise_data_restore(self._state.history, number, self._state.volumes)
 
     def _end_undone_rollback(self) -> NextMove:
         first, forward = self._first, self._last

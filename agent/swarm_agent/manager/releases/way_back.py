@@ -157,7 +157,9 @@ class Versions:
         report += command if reasons or leftovers else []
         migrations = [it for it in find_newer_jobs(former, state) if it not in self._list_smoke_tests()]
         report += [describe_migrations(migrations, old)] if old and migrations else []
-        advice = advise_data_restore(state.history, number, state.volumes) if old and migrations else []
+        is_advised = bool(command and (reasons or leftovers))
+        needs_advice = old and migrations and not is_advised
+        advice = advise_data_restore(state.history, number, state.volumes) if needs_advice else []
         way_back = WayBack(
             returned=[*returned, *map(state.to_short_name, plan.removed_services)],
             spared=sorted({*untouched, *reasons}),

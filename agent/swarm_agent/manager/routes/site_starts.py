@@ -60,5 +60,4 @@ def _may_be_starting(service: Service) -> bool:
         return True
     if service.answer_check is not None:
         return is_being_checked(service) and not service.answer_check.rechecks
-    check = service.spec.task_template.container.healthcheck
-    return check is None or check.test[:1] in ([], ["NONE"])
+    return not service.spec.task_template.container.has_healthcheck

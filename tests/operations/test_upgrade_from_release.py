@@ -112,6 +112,7 @@ def declared(host: Host) -> dict[str, Any]:
     overlays = [item for item in get(host, "/networks") if item["Driver"] == "overlay"]
     found |= {item["Id"]: [item[key] for key in ("Name", "IPAM", "Attachable", "Labels")] for item in overlays}
     swarm = get(host, "/swarm")
+    swarm["Spec"]["Labels"].pop("swarm.volumes", None)  # the rise of the level stores this default
     return found | {"swarm": [swarm[key] for key in ("ID", "Spec", "JoinTokens", "TLSInfo")]}
 
 
@@ -190,6 +191,7 @@ def test_the_upgrade_loses_no_request_no_container_and_no_setting(site):
     assert load.failures == [], f"of {load.asked}"
     assert containers(lab) == before
     assert (declared(site.first), settings(site)) == (site.objects, kept)
+    assert get(site.first, "/swarm")["Spec"]["Labels"]["swarm.volumes"] == "managed"
     assert len(versions(lab) - {site.version}) == 1 and done.changed == {host.name: 1 for host in lab}
     assert kept["UnlockKey"] not in done.stdout
     for host in lab:

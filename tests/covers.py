@@ -99,6 +99,8 @@ ROWS = (
     ("A/*floating* U/router_address.py L/rules/router_vrrp.py", "floating_address failover"),
     ("L/deploy/moving/* A/*/originals.py U/moved_data.py docs/how-to/from-compose.md", "used_host moved_data"),
     ("L/deploy/moving/* A/*/originals.py A/volumes/foreign/*", "move_checks"),
+    ("L/deploy/moving/* A/worker/* A/api/containers.py A/*/kept_containers.py tests/lab/intranet/*", "moved_intranet"),
+    ("L/deploy/tools.py S/project/tools.py L/resources/own_data.py A/*/fixed_addresses.py", "moved_intranet"),
     ("L/deploy/moving/* L/rules/programs.py A/worker/* tests/lab/office/* tests/*/server_entry*", "moved_programs"),
     ("L/deploy/progress.py L/deploy/rollout/* L/rules/programs.py A/worker/* tests/*/server_entry*", "first_starts"),
     ("*/plugins/action/* */plugins/plugin_utils/* U/swarm_module.py U/hidden_diff.py", "module_plays"),

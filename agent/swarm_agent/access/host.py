@@ -13,6 +13,7 @@ from swarm_agent.model.objects import Node
 from swarm_agent.model.service import extensions, tmpfs
 from swarm_agent.model.specs import Driver, GenericResource, IPAMOptions, Mount, Privileges, Ulimit
 from swarm_client.rules.address_choice import is_address
+from swarm_client.rules.subnets import FIXED_ADDRESS
 
 from .ownership import Checked, is_predictable
 from .privileges import Privilege, never, plain_capability, plain_path
@@ -171,7 +172,7 @@ def volume_driver(mount: Mount) -> Found:
 
 def network_options(_subject: Checked, options: Mapping[str, str]) -> Found:
     for name, value in options.items():
-        if name != encryption.OPTION:
+        if name not in (encryption.OPTION, FIXED_ADDRESS):  # the managers refuse an address that is in use
             yield Privilege("network-option", name, f"the network has the driver option {name}", value)
 
 

@@ -78,7 +78,7 @@ RULES: dict[Place, dict[str, AccessRule]] = {
         extensions.GPUS: privilege(host.gpus),
         extensions.SOCKET: FREE,  # it only changes a mount of the socket, which is root either way
         extensions.DEPENDS_ON: reference(references.dependencies),
-        **_free("swarm.task.", "shm_size compose links start_within"),  # links resolve on the task's own networks
+        **_free("swarm.task.", "shm_size compose links start_within domainname"),  # links resolve on its own networks
         **_free("swarm.", "task.program task.private_files deploy.owners deploy.awaited deploy.reversible"),
         **_free("swarm.deploy.", "until_success"),
         **_free("swarm.job.", "cron missed overlap manual compose"),

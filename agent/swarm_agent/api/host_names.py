@@ -37,4 +37,6 @@ async def note_names(context: LocalContext) -> Response:
             await worker.notes.change(note, places, on_host=True, hostname=name.hostname, is_half_set_up=False)
         except (OSError, EngineError) as error:
             raise Unavailable(f"cannot note the host name of {name.service}: {error}") from None
+    if context.node.membership is not None:  # the move has just removed Compose's networks, whose subnets are free now
+        await context.node.membership.describer.report_changes()
     return json_response({})

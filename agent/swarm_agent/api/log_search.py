@@ -7,7 +7,7 @@ import bisect
 import contextlib
 import re
 import time
-from collections.abc import AsyncGenerator, Callable, Iterator
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, Iterator, Mapping
 from functools import partial
 from operator import itemgetter
 
@@ -20,6 +20,7 @@ from swarm_agent.model.stack.logs import (
     LONGEST_LINE,
     LONGEST_PATTERN,
     MOST_LIMIT,
+    LogLine,
     LogNotice,
     LogPurge,
     LogQuery,
@@ -116,7 +117,32 @@ def _list_tasks(view: Reader, query: LogQuery) -> Iterator[Task]:
     for service in view.all(Service):
         if stack_in(service.spec.labels) == query.stack and (not query.services or service.spec.name in query.services):
             tasks = view.find(Task, service_id=service.id)
-            yield from (task for task in tasks if task.container_id and query.selects_task(task.slot, task.id))
+            with_log = (task for task in tasks if task.container_id and not has_passed_on(task, tasks))
+            yield from (task for task in with_log if query.selects_task(task.slot, task.id))
+
+
+def has_passed_on(task: Task, tasks: Iterable[Task]) -> bool:
+    """Return whether a later one of the service's tasks keeps this one's container. Only its host then has its log."""
+    heirs = (it for it in tasks if it.keeps_container and it.kept_from == task.files_id)
+    return task.status.state.is_terminal and any(heir.created_at > task.created_at for heir in heirs)
+
+
+async def read_kept_lines(
+    manager: ClusterNode, node: Node, task: Task, limits: Mapping[str, str]
+) -> AsyncIterator[LogLine]:
+    """Yield the lines that a host has kept of a task. `limits` may have `since`, `until` and `tail`."""
+    stack = stack_in(task.service_labels)
+    purge = manager.manager().store.view().get(LogPurge, stack)
+    query = {"stack": stack, "services": task.service_name, "tasks": task.id, "purge": purge.token if purge else ""}
+    answer = HostAnswer(node, _ask_host(manager, node, {**query, **limits}))
+    async with contextlib.aclosing(answer.chunks):
+        while not answer.is_over:
+            await answer.read_chunk()
+            for line in answer.lines:
+                yield msgspec.json.decode(line, type=LogLine)
+            answer.lines.clear()
+    for notice in (it for it in answer.notices if it.notice in (NoticeKind.FAILED, NoticeKind.UNREACHABLE)):
+        raise Unavailable(notice.text)
 
 
 def _note_purge(view: Reader, query: LogQuery) -> Iterator[LogNotice]:

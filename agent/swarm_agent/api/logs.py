@@ -2,6 +2,7 @@
 
 Each task's log comes from the engine of its node. Lines of one task stay in order; whole lines of different tasks
 interleave as they arrive. With `follow`, new tasks are added, and a broken stream resumes where it stopped.
+A task whose container has passed to a later task has only the log that its host keeps.
 
 The engine always sends `TIME k=v,k2=v2 message` (`render` converts it for the client). The log of a TTY has no frames;
 its bytes pass through unchanged.
@@ -32,6 +33,7 @@ from swarm_agent.system.engine import EngineGone, EngineRefusal
 from .context import LocalContext
 from .engine_queries import engine_of
 from .log_lines import Lines
+from .log_search import has_passed_on, read_kept_lines
 from .message import Request, Stream
 
 log = logging.getLogger(__name__)
@@ -210,6 +212,9 @@ class _Logs:
         query |= {"details": "0"} if self.tty else {"details": "1", "timestamps": "1"}
         while (node := self.store.view().get(Node, task.node_id)) is not None and node.status.state != "down":
             try:
+                if has_passed_on(task, self.store.view().find(Task, service_id=task.service_id)):
+                    await self._copy_kept(node, task, query)
+                    return
                 again = await self._copy(task, query) and self._should_reopen(task)
             except EngineRefusal as refusal:
                 if refusal.status != 404:  # 404: its container is gone, and its log with it
@@ -252,6 +257,14 @@ class _Logs:
                 if "follow" in query and not self.tty:
                     query |= _after(line)
             return not self.tty or body.total_bytes == 0
+
+    async def _copy_kept(self, node: Node, task: Task, query: Options) -> None:
+        """Copy the log of a task whose container has passed to another. Raises ClusterError."""
+        limits: Options = {name: query[name] for name in ("since", "until", "tail") if name in query}
+        async for line in read_kept_lines(self.node, node, task, limits):
+            if line.stream in query:
+                prefix = f"{line.time} " * ("timestamps" in query) if self.tty else f"{line.time}  "
+                await self._write(1 if line.stream == "stdout" else 2, f"{prefix}{line.text}\n".encode(), origin(task))
 
     async def _write(self, stream: int, line: bytes, own: list[bytes]) -> None:
         """Queue a line of a task. If it lacks its newline and another task's line could follow, it gets one."""

@@ -352,7 +352,7 @@ remove_secret, remove_config = _remove(Secret), _remove(Config)
 
 def network_warnings(view: Reader, network: Network) -> list[str]:
     """The warnings for the client that creates the network."""
-    found = overlaps.find([network], overlaps.hosts_of(view.all(Node)))
+    found = overlaps.find_for_new(network, overlaps.hosts_of(view.all(Node)))
     return [
         *(one.problem for one in found),
         *overlaps.describe_shared_subnets(network, view.all(Network)),

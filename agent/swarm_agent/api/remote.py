@@ -193,6 +193,7 @@ def by_short_name(view: Reader, term: str) -> Task | None:
     found = {task.id: task for task in view.by_prefix(Task, term) if task.node_id and task.container_id}
     if _HEX.fullmatch(term):
         found |= {task.id: task for task in view.all(Task) if task.node_id and task.container_id.startswith(term)}
+        found = {it.container_id: it for it in sorted(found.values(), key=lambda it: it.created_at)}  # its last task
     if len(found) > 1:
         raise BadRequest(f"container {term} is ambiguous ({len(found)} matches found)")
     return next(iter(found.values()), None)

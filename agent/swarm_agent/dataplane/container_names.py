@@ -126,11 +126,13 @@ def resolvers(own: Sequence[str], gateways: Mapping[str, str], node_id: str) -> 
     return [*own, *(gateways[node] for node in after)][: max(len(own), MOST_RESOLVERS)]
 
 
-async def configure_task(task: Task, container: Container) -> None:
+async def configure_task(task: Task, container: Container, names: ContainerNames) -> None:
     """Make a running task query this host's DNS first. The engine's resolver stays as the second server: it asks other
     hosts while this agent restarts. It is the only one if the container has a network that the task does not name."""
     overlays = [one for one in task.networks_attachments if one.network.is_overlay]
     given = container.host_config.dns
+    if given and task.keeps_container:  # this host may have got another address since the container's creation
+        given = names.resolvers(task)
     if container.state.running and given and not all(one.network.spec.ingress for one in overlays):
         servers = direct_servers(given, await _resolver_options(container))
         await write_resolvers(container, servers if len(container.endpoints) == len(overlays) else [])

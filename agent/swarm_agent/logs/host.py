@@ -79,6 +79,11 @@ class HostLogs:
         if has_ended:
             await asyncio.wait([adoption], timeout=LINK_SECONDS)
 
+    async def close(self, task: Task, file: Path) -> None:
+        """End a task's log, because another task will start its stopped container. `file` is the log driver's."""
+        names = stack_in(task.service_labels), task.service_name, task.slot, task.id
+        await self._change(lambda keeper: keeper.close(*names, file))
+
     def keep_health(self, task: Task, lines: Sequence[str]) -> None:
         """Add the output of a failed health check to the end of a task's log. The engine has it in no log file."""
         names = stack_in(task.service_labels), task.service_name, task.slot, task.id

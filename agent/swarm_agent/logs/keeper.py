@@ -57,6 +57,9 @@ class LogKeeper:
         """Keep the log of a task's container. `file` is the engine's current one."""
         self._links.adopt(LiveLog(self._make_service(stack, service), slot, task), file, options)
 
+    def close(self, stack: str, service: str, slot: int, task: str, file: Path) -> None:
+        self._links.take_all(LiveLog(self._make_service(stack, service), slot, task), file)
+
     def follow_rotations(self) -> None:
         _try_each(self._links.update, self.watches.take_fired())
 

@@ -74,6 +74,14 @@ class EngineLinks:
                 self._watches.add(file, _ROTATION_OR_RELEASE, live)
             added += linked
 
+    def take_all(self, live: LiveLog, current: Path) -> None:
+        """Take the files of a stopped container from its engine, which begins a new file at the next start."""
+        self.update(live)
+        (live.folder / ENGINE).unlink(missing_ok=True)
+        for file in (*_list_engine_files(current), *_list_compressed_files(current)):
+            file.unlink(missing_ok=True)
+        self.update(live)
+
     def erase(self, live: LiveLog) -> None:
         """Erase the lines that the engine still has, so that `docker service logs` does not show them either."""
         current, files = _find_current(live), live.list_files()

@@ -175,6 +175,8 @@ class Service(Declared, frozen=True):
     # had some of its routes when it claimed them.
     former_routes: list[FormerRoutes] = msgspec.field(default_factory=list, name="_FormerRoutes")
     takes_routes_from: list[str] = msgspec.field(default_factory=list, name="_TakesRoutesFrom")
+    # The last `force_update` that `swarm restart` has set. Its tasks keep their containers.
+    restart: int = msgspec.field(default=0, name="_Restart")
 
 
 class ServiceStatus(Object, frozen=True):
@@ -221,6 +223,7 @@ class TaskStatus(Object, frozen=True):
     container_status: ContainerStatus | None = None
     port_status: PortStatus = always(PortStatus)
     written: list[str] = []  # some files that the task has written to its content (project_folders.py)
+    own_data: list[str] = []  # some paths of data outside its mounts, as of the last look (worker/own_files.py)
     end: ObservedEnd | None = None
     start: StartRecord | None = None  # only of a task with `usual_start`
     wait: str = ""  # one of reasons.WAITS
@@ -286,6 +289,19 @@ class Task(Stored, frozen=True):
     # Why the leader stopped it (ends.EndCause), and whether an `EndRecord` has its end.
     stop_cause: str = msgspec.field(default="", name="_StopCause")
     is_recorded: bool = msgspec.field(default=False, name="_IsRecorded")
+    # The `files_id` and the node of the earlier task whose container it starts again (orchestrator/kept_containers.py).
+    kept_from: str = msgspec.field(default="", name="_KeptFrom")
+    kept_on: str = msgspec.field(default="", name="_KeptOn")
+
+    @property
+    def keeps_container(self) -> bool:
+        """Whether it has got the node on which an earlier task has left it a container."""
+        return bool(self.kept_from) and self.kept_on == self.node_id
+
+    @property
+    def files_id(self) -> str:
+        """The id under which its host keeps the files that belong to its container."""
+        return self.kept_from if self.keeps_container else self.id
 
     @property
     def name(self) -> str:

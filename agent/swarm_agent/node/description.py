@@ -54,9 +54,12 @@ class Describer:
         """Refresh until cancelled."""
         await asyncio.sleep(0 if at_once else INTERVAL)
         while True:
-            if await self.refresh():
-                self._changed()
+            await self.report_changes()
             await asyncio.sleep(INTERVAL)
+
+    async def report_changes(self) -> None:
+        if await self.refresh():
+            self._changed()
 
     async def _read(self, patience: float | None) -> tuple[NodeDescription, list[HostUse]]:
         worker, state = self._workload.worker, self._node.state

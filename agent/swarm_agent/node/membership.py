@@ -72,7 +72,7 @@ class Membership:
             node.certificates, lambda: node.manager is not None, lambda: node.manager.cluster if node.manager else None
         )
         self.role = RoleSwitch(node, self.renewal, partial(_new_manager_role, host, node, plane, self.renewal))
-        self._describer = Describer(node, self.workload, news.description_changed)
+        self.describer = Describer(node, self.workload, news.description_changed)
         self.welcomed = asyncio.Event()
         self.cloned = asyncio.Event()  # set when another host turns out to be this node
         self._shutdown_known = asyncio.Event()  # set while the leader expects this host to go down
@@ -81,7 +81,7 @@ class Membership:
         self._leaving = False
         self._parts = AsyncExitStack()
         self._parts.push_async_callback(self.role.stop)  # a promotion may start the manager role at any time
-        self.session = SessionClient(node, plane, self._describer, news, self._receive, random.SystemRandom())
+        self.session = SessionClient(node, plane, self.describer, news, self._receive, random.SystemRandom())
 
     @property
     def state(self) -> SavedState:
@@ -142,7 +142,7 @@ class Membership:
     async def start(self, patience: float | None = None) -> None:
         """Start all parts but the manager role. The node also starts while its engine is unavailable, or silent for
         `patience` seconds."""
-        await self._describer.refresh(patience)
+        await self.describer.refresh(patience)
         self._parts.push_async_callback(lambda: self.workload.stop(leave=self._leaving))
         await self.workload.start()
         self._parts.push_async_callback(self.streams.stop)
@@ -152,7 +152,7 @@ class Membership:
         spawn(running, self.expiry.run(), "expiry")
         spawn(running, self.session.run(), "session")
         spawn(running, self._halt_while_unwanted(), "halt")
-        spawn(running, self._describer.watch(at_once=self.workload.worker.engine_is_late), "describe")
+        spawn(running, self.describer.watch(at_once=self.workload.worker.engine_is_late), "describe")
         spawn(running, self._run_checks(), "checks")
         spawn(running, self.renewal.run(), "renewal")
         spawn(running, self.role.run(), "role")

@@ -105,6 +105,7 @@ class Workload:
             report=news.report,
             resolvers=self.data_plane.names.resolvers,
             inspected=self._handle_inspection,
+            passing_on=self._close_log,
             images=self.images,
             agent_socket=settings.socket,
             volumes=self.volumes,
@@ -192,13 +193,17 @@ class Workload:
         await self.worker.halt()
 
     async def _handle_inspection(self, task: Task, container: Container) -> None:
-        await configure_task(task, container)
+        await configure_task(task, container, self.data_plane.names)
         driver = container.host_config.log_config
         if driver.type == log_limit.DRIVER and container.log_path and task.service_name:  # a stray has no name
             has_ended = not container.state.running
             await self.logs.keep(task, Path(container.log_path), driver.config or {}, has_ended=has_ended)
         if task.service_name and (lines := describe_failed_probe(container)):
             self.logs.keep_health(task, lines)
+
+    async def _close_log(self, task: Task, container: Container) -> None:
+        if container.host_config.log_config.type == log_limit.DRIVER and container.log_path:
+            await self.logs.close(task, Path(container.log_path))
 
     def welcome(self, message: Welcome) -> None:
         self.worker.node(message.node)

@@ -26,6 +26,8 @@ class _DaemonOptions(msgspec.Struct, rename="kebab"):
     dns: list[str] | None = None
     dns_search: list[str] | None = None
     dns_opts: list[str] | None = None
+    host_gateway_ip: str = ""
+    host_gateway_ips: list[str] | None = None
 
 
 def nameservers(text: str) -> list[str]:
@@ -42,6 +44,11 @@ def of_file(path: Path) -> list[str]:
 def of_engine(daemon_json: Path = DAEMON_JSON, pid_file: Path = ENGINE_PID) -> list[str]:
     """The engine's option `dns`, from its command line or its configuration file. Its API does not show the option."""
     return _addresses(_engine_options(daemon_json, pid_file).dns or [])
+
+
+def read_host_gateway(daemon_json: Path = DAEMON_JSON, pid_file: Path = ENGINE_PID) -> str:
+    """The address that the engine's options give to `host-gateway`; "" if they leave it to the default bridge."""
+    return next(iter(_addresses(_engine_options(daemon_json, pid_file).host_gateway_ips or [])), "")
 
 
 def for_containers() -> list[str]:
@@ -99,7 +106,8 @@ def _engine_options(daemon_json: Path, pid_file: Path) -> _DaemonOptions:
     servers = [server for value in _values(words, "--dns") for server in value.split(",")] or in_file.dns
     search = _values(words, "--dns-search") or in_file.dns_search
     options = _values(words, "--dns-opt") or in_file.dns_opts
-    return _DaemonOptions(dns=servers, dns_search=search, dns_opts=options)
+    gateways = [*_values(words, "--host-gateway-ip"), in_file.host_gateway_ip, *(in_file.host_gateway_ips or ())]
+    return _DaemonOptions(dns=servers, dns_search=search, dns_opts=options, host_gateway_ips=gateways)
 
 
 def _values(words: Sequence[str], flag: str) -> list[str]:

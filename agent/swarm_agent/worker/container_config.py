@@ -20,10 +20,11 @@ from swarm_agent.model.network.addresses import ip_of, mac_of
 from swarm_agent.model.network.rows import attachment_configs
 from swarm_agent.model.objects import NetworkAttachment, Task
 from swarm_agent.model.service import tmpfs
-from swarm_agent.model.service.extensions import follows_compose, task_options
+from swarm_agent.model.service.extensions import domain_name, follows_compose, task_options
 from swarm_agent.model.service.runs import RUN_OF
 from swarm_client.rules.address_choice import is_address
 from swarm_client.rules.folders import clean_path
+from swarm_client.rules.subnets import FIXED_ADDRESS
 
 TASK_LABEL = "com.docker.swarm.task"
 TASK_ID_LABEL = "com.docker.swarm.task.id"
@@ -53,7 +54,8 @@ def plan(
     primary = host["NetworkMode"] = next(iter(networks))
     later: Endpoints = {}
     if api_version < MULTI_NETWORK_API:
-        body |= _filled({"MacAddress": networks[primary].get("MacAddress")})
+        if not follows_compose(task.service_labels):  # its container may get other addresses, and so another MAC
+            body |= _filled({"MacAddress": networks[primary].get("MacAddress")})
         later = {name: _filled({**settings, "MacAddress": ""}) for name, settings in networks.items()}
         networks = {primary: later.pop(primary)}
     if any(networks.values()):
@@ -68,6 +70,7 @@ def endpoint(task: Task, attachment: NetworkAttachment) -> dict[str, Any]:
     configs = attachment_configs(task, attachment.network)
     ipam = ip and _filled({"IPv4Address": ip, "IPv6Address": ip6})
     options = {key: value for config in configs for key, value in config.driver_opts.items()}
+    options.pop(FIXED_ADDRESS, None)
     return _filled({"IPAMConfig": ipam, "MacAddress": ip and mac_of(ip), "DriverOpts": options})
 
 
@@ -112,6 +115,7 @@ def _config(task: Task, spec: specs.ContainerSpec) -> dict[str, Any]:
             "Image": image_reference(spec.image),
             "Labels": labels(task, spec),
             "Hostname": spec.hostname,
+            "Domainname": domain_name(task.service_labels),
             "Env": [*spec.env, *generic_env(task)],
             "WorkingDir": spec.dir,
             "User": spec.user,
@@ -147,11 +151,13 @@ def _host_config(task: Task, spec: specs.ContainerSpec) -> dict[str, Any]:
     for port in host_ports(task):
         published = str(port.published_port) if port.published_port else ""
         bindings.setdefault(_port_key(port), []).append({"HostPort": published})
-    dns = spec.dns_config or specs.DNSConfig()
+    dns, mounts = spec.dns_config or specs.DNSConfig(), spec.mounts
+    if follows_compose(task.service_labels):
+        mounts = list(map(_leave_propagation_open, mounts))
     host = _filled(
         {
             "PortBindings": bindings,
-            "Mounts": msgspec.to_builtins([mount for mount in spec.mounts if not tmpfs.options_of(mount)]),
+            "Mounts": msgspec.to_builtins([mount for mount in mounts if not tmpfs.options_of(mount)]),
             "Tmpfs": {clean_path(it.target): tmpfs.mount_data(it) for it in spec.mounts if tmpfs.options_of(it)},
             "GroupAdd": spec.groups,
             "ReadonlyRootfs": spec.read_only,
@@ -177,6 +183,14 @@ def _host_config(task: Task, spec: specs.ContainerSpec) -> dict[str, Any]:
     host |= msgspec.to_builtins(task_options(task.service_labels))
     host["RestartPolicy"] = {"Name": "no"}  # the cluster creates a new task instead
     return host
+
+
+def _leave_propagation_open(mount: specs.Mount) -> specs.Mount:
+    """The managers fill in `rprivate`, as Swarm's do. The engine refuses that for a path that contains its own data,
+    such as /, and chooses the same for any other path."""
+    if mount.bind_options is None or mount.bind_options.propagation != "rprivate":
+        return mount
+    return msgspec.structs.replace(mount, bind_options=msgspec.structs.replace(mount.bind_options, propagation=""))
 
 
 def _resources(spec: specs.TaskSpec) -> dict[str, Any]:

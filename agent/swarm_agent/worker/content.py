@@ -33,7 +33,7 @@ from . import content_listings, content_writes
 from .engine_calls import Engine
 from .trees import Tree
 
-COPY_OF = OWN_LABEL[COPY]  # on a copy, and on the container that makes it: the task's id
+COPY_OF = OWN_LABEL[COPY]  # on a copy, and on the container that makes it: the task's `files_id`
 HOLDS = OWN_LABEL[CONTENT_HOLDER]  # on a holder: the mount's source
 COPY_SECONDS = 1800.0
 Present = Callable[[str], Awaitable[str]]
@@ -46,7 +46,7 @@ def _hashed(text: str) -> str:
 
 def _copy_name(task: Task, source: str) -> str:
     """It looks like an anonymous volume's name, so the host does not report it as data."""
-    return _hashed(f"{task.id} {source}")
+    return _hashed(f"{task.files_id} {source}")
 
 
 def _name_holder(source: str) -> str:
@@ -74,7 +74,7 @@ class ContentCopies:
     async def make(self, task: Task, images: dict[str, str]) -> None:
         """Make the task's copies anew. `images`: the engine's name for each source."""
         if folder_images(task.spec):
-            await self.remove(task.id)  # a crash may have left half a copy
+            await self.remove(task.files_id)  # a crash may have left half a copy
         for source, image in images.items():
             await self.add(task, source, image)
         for source in {mount.source for mount in content_mounts(task.spec) if not mount.read_only}:
@@ -115,7 +115,7 @@ class ContentCopies:
             return None
 
     async def _unpack(self, task: Task, name: str, image: str) -> None:
-        labels = {COPY_OF: task.id}
+        labels = {COPY_OF: task.files_id}
         mount = {"Type": "volume", "Source": name, "Target": CONTENT_ROOT, "VolumeOptions": {"Labels": labels}}
         body = {"Image": image, "Cmd": ["none"], "Labels": labels, "HostConfig": {"Mounts": [mount]}}
         await self._engine.ask("POST", "/containers/create", {"name": COPY + name}, body, timeout=COPY_SECONDS)

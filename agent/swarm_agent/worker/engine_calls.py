@@ -59,6 +59,7 @@ class ContainerConfig(_Reply, frozen=True):
     user: str = ""
     env: list[str] | None = None
     stop_signal: str = ""
+    mac_address: str = ""
 
 
 class PortBinding(_Reply, frozen=True):
@@ -78,6 +79,7 @@ class EndpointSettings(_Reply, frozen=True):
     gateway: str = ""
     ipam_config: EndpointAddresses | None = msgspec.field(default=None, name="IPAMConfig")
     aliases: list[str] | None = None
+    network_id: str = msgspec.field(default="", name="NetworkID")
 
     @property
     def addresses(self) -> tuple[str, ...]:
@@ -94,6 +96,8 @@ class HostConfig(_Reply, frozen=True):
     dns: list[str] | None = None
     dns_options: list[str] | None = None
     log_config: LogConfig = LogConfig()
+    network_mode: str = ""
+    mounts: list[dict[str, Any]] | None = None
 
 
 class NetworkSettings(_Reply, frozen=True):
@@ -219,6 +223,13 @@ class Engine(EngineHttp):
     async def connect(self, network: str, container: str, endpoint: Mapping[str, Any]) -> None:
         body = {"Container": container, "EndpointConfig": endpoint}
         await self.ask("POST", f"/networks/{network}/connect", body=body)
+
+    async def disconnect(self, network: str, container: str) -> None:
+        """Take a stopped container off a network, which may be gone."""
+        await self.ask("POST", f"/networks/{network}/disconnect", body={"Container": container, "Force": True})
+
+    async def rename(self, container: str, name: str) -> None:
+        await self.ask("POST", f"/containers/{container}/rename", {"name": name})
 
     async def start(self, container: str) -> None:
         """Start the container. It is not an error if it already runs (304)."""

@@ -13,7 +13,7 @@ import posixpath
 import re
 import shutil
 import subprocess
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -22,6 +22,7 @@ from swarm_agent.model.errors import refusing
 from swarm_agent.model.objects import Config, Secret
 from swarm_agent.model.specs import BindOptions, ContainerSpec, Driver, FileTarget, Mount
 from swarm_client.rules.file_owners import READER
+from swarm_client.rules.folders import is_inside
 
 from .gotemplate import TemplateError, expand
 from .templates import payload_functions
@@ -52,6 +53,7 @@ class PlannedFile:
     mode: int
     read_only: bool = True
     is_for_reader: bool = False  # it gets its owner when the container exists (private_files.py)
+    folder: str = ""  # the target of the folder that has it, if it is no mount of its own (sent_folders.py)
 
 
 @dataclass(frozen=True, slots=True)
@@ -151,37 +153,48 @@ class FileStore:
         if done.returncode != 0:
             raise FilesError(f"{self.root} is on a disk, and mounting a tmpfs there failed: {done.stderr.strip()}")
 
-    def write(self, task_id: str, files: Sequence[PlannedFile], root: tuple[int, int] = (0, 0)) -> list[Mount]:
+    def write(
+        self, task_id: str, files: Sequence[PlannedFile], root: tuple[int, int] = (0, 0), points: Sequence[str] = ()
+    ) -> list[Mount]:
         """Write a task's files, replacing old ones, and return their mounts. `root`: the host's uid and gid of the
-        container's root."""
+        container's root. `points`: the targets of its other mounts, which a read-only folder must have."""
         self.prepare()
         self.remove(task_id)
-        folder = self.root / task_id
-        folder.mkdir(mode=0o700)
-        mounts = []
-        for number, file in enumerate(files):
-            path = folder / str(number)
+        (self.root / task_id).mkdir(mode=0o700)
+        mounts: dict[str, Mount] = {}
+        for file, (source, path) in zip(files, self._locate(task_id, files), strict=True):
+            inside = [posixpath.relpath(it, file.folder) for it in points if file.folder and is_inside(it, file.folder)]
+            for folder in (path.parent, *(source / it for it in inside)) if file.folder else ():
+                _make_folders(folder, root)
             path.touch(0o600, exist_ok=False)
             path.write_bytes(file.data)
             os.chown(path, root[0] + file.uid, root[1] + file.gid)
             path.chmod(file.mode)
-            options = _EXECUTABLE if file.read_only else None
-            mounts.append(
-                Mount(type="bind", source=str(path), target=file.target, read_only=file.read_only, bind_options=options)
+            target, options = file.folder or file.target, _EXECUTABLE if file.read_only else None
+            mounts[target] = Mount(
+                type="bind", source=str(source), target=target, read_only=file.read_only, bind_options=options
             )
-        return mounts
+        return list(mounts.values())
+
+    def _locate(self, task_id: str, files: Sequence[PlannedFile]) -> Iterator[tuple[Path, Path]]:
+        """Yield the source of each file's mount, and the file's own path."""
+        sources: dict[str, Path] = {}
+        for number, file in enumerate(files):
+            own = self.root / task_id / str(number)
+            source = sources.setdefault(file.folder, own) if file.folder else own
+            yield source, source / posixpath.relpath(file.target, file.folder) if file.folder else own
 
     def give(self, task_id: str, files: Sequence[PlannedFile], owners: Sequence[tuple[int, int]]) -> None:
         """Give each written file that is for its reader to its owner."""
-        for number, (file, owner) in enumerate(zip(files, owners, strict=True)):
+        for file, (_source, path), owner in zip(files, self._locate(task_id, files), owners, strict=True):
             if file.is_for_reader:
-                os.chown(self.root / task_id / str(number), *owner)
+                os.chown(path, *owner)
 
     def label(self, task_id: str, label: str) -> None:
         """Give a task's files the SELinux label of its container. As in Swarm, a failure is only logged, because a
         permissive host needs no label."""
         try:
-            for path in (self.root / task_id).iterdir():
+            for path in (self.root / task_id).rglob("*"):
                 os.setxattr(path, "security.selinux", label.encode())
         except OSError as error:
             log.warning("task %s: cannot give its secrets and configs the SELinux label %s: %s", task_id, label, error)
@@ -201,6 +214,13 @@ class FileStore:
         if self.root.is_mount():
             subprocess.run(["umount", "--lazy", str(self.root)], capture_output=True, check=False)
         shutil.rmtree(self.root, ignore_errors=True)
+
+
+def _make_folders(folder: Path, owner: tuple[int, int]) -> None:
+    for missing in [it for it in (folder, *folder.parents) if not it.exists()][::-1]:
+        missing.mkdir()
+        missing.chmod(0o755)
+        os.chown(missing, *owner)
 
 
 def filesystem_of(path: Path) -> str:

@@ -20,7 +20,7 @@ from swarm_agent.system.engine import EngineGone, EngineRefusal
 from swarm_agent.system.reserve import RESERVE
 from swarm_agent.volumes.errors import VolumeError
 
-from . import task_state
+from . import own_files, task_state
 from .activating import WATCH_PERIOD, activate_task, is_start_watched, read_start_seconds, watch_listeners
 from .observe import ContainerPhase, HealthState, endpoint_row
 from .setting_up import adopt_notes, await_setup, explain_end
@@ -52,7 +52,8 @@ class Runner(TrackedTask):
         if step in (Step.WAIT, Step.AWAIT_SETUP):
             return None
         allowance = 0.0
-        if step in (Step.STOP, Step.STOP_UNHEALTHY, Step.STOP_SURVIVOR):
+        awaits_stop = step is Step.PREPARE and self.task.keeps_container
+        if awaits_stop or step in (Step.STOP, Step.STOP_UNHEALTHY, Step.STOP_SURVIVOR):
             allowance = self.task.spec.container.longest_stop_seconds
         elif step is Step.ACTIVATE:
             allowance = read_start_seconds(self.task)
@@ -155,6 +156,16 @@ class Runner(TrackedTask):
             return [] if refusal.status == 404 else list(self.status.written)  # an engine's failure removes no file
         except (VolumeError, OSError):  # somebody has removed the copy, or a volume has taken it over
             return []
+
+    async def notice_own_data(self) -> list[str]:
+        """Report and return the data that only its container has. Raises EngineError."""
+        if self.view is None or self.status.state is not TaskState.RUNNING:
+            return []
+        paths = await own_files.find_data(self.host.engine, self.view.id, self.task.service_labels)
+        if self.status.state is TaskState.RUNNING and paths != self.status.own_data:
+            self.status = msgspec.structs.replace(self.status, own_data=paths)
+            self.host.changed(self)
+        return paths
 
     async def notice_writes(self) -> None:
         """Report when a running task begins to have files in its content, or no longer has any."""

@@ -11,28 +11,46 @@ import time
 from collections.abc import AsyncIterator, Coroutine, Mapping
 from dataclasses import replace
 from functools import partial
-from typing import Any, TypeVar
+from ipaddress import ip_network
+from pathlib import Path
+from typing import Any, NamedTuple, TypeVar
 
 import msgspec
 
 from swarm_agent.images.references import image_reference
 from swarm_agent.model.errors import BadRequest, reason_of
 from swarm_agent.model.objects import Network
-from swarm_agent.model.service.extensions import start_within
+from swarm_agent.model.service.extensions import follows_compose, start_within
 from swarm_agent.model.specs import ContainerSpec, Mount
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.volume.project_folders import content_mounts
 from swarm_agent.system.background import end
 from swarm_agent.system.engine import EngineError, EngineRefusal
-from swarm_agent.system.resolvers import default_search
+from swarm_agent.system.resolvers import default_search, read_host_gateway
 from swarm_agent.volumes.errors import VolumeBusy, VolumeError
+from swarm_agent.volumes.foreign.containers import PROJECT
+from swarm_client.rules.folders import clean_path
 
-from . import container_config, owners, private_files, setting_up, start_period, subpaths, task_state, templates
+from . import (
+    container_config,
+    hosts_file,
+    kept_container,
+    own_files,
+    owners,
+    private_files,
+    sent_folders,
+    setting_up,
+    start_period,
+    subpaths,
+    task_state,
+    templates,
+)
 from .content import as_volume
 from .data_notes import keeps_notes
-from .files import Confinement, FilesError, MissingDependency, confinement, plan_files
+from .engine_calls import Engine
+from .files import Confinement, FilesError, FileStore, MissingDependency, PlannedFile, confinement, plan_files
 from .gotemplate import TemplateError
-from .observe import ContainerPhase, ContainerView, view_of
+from .observe import ContainerPhase, ContainerView, endpoint_row, view_of
 from .resolver_file import needs_resolver_file, plan_resolver_file
 from .socket_mounts import redirected, wants_agent
 from .task_state import Decision, Step
@@ -87,28 +105,31 @@ def _report_image(tracked: TrackedTask, progress: str) -> None:
 
 
 async def _create(tracked: TrackedTask, spec: ContainerSpec, values: Mapping[str, Any]) -> None:
-    """Prepare the image, networks and files, then create the container."""
+    """Prepare the image, networks and files. Then create the container, or take over that of an earlier task."""
     task, host = tracked.task, tracked.host
     files = plan_files(spec, host.secrets, host.configs, values)
     (image, contents), networks = await tracked.interruptible(_both(_fetch(tracked, spec), _attach_networks(tracked)))
-    await host.contents.make(task, contents)
+    if tracked.status.state is TaskState.PREPARING and kept_container.find_holder(tracked):
+        return  # the container is free only when this task may start
+    kept = await kept_container.await_container(tracked)
+    if kept is None:
+        await host.contents.make(task, contents)
     await _stage(tracked)
-    planned = {host.files: files}
-    search, options = await asyncio.to_thread(default_search) if container_config.attaches(task) else ([], [])
-    if needs_resolver_file(task, host.engine.api_version, options):
-        planned[host.resolver_files] = plan_resolver_file(spec, files, host.resolvers(task), search, options)
-    stores = [store for store in planned if planned[store]]
-    confined = confinement(await host.engine.info()) if stores else Confinement()
-    mounts: list[Mount] = []
-    for store in stores:
-        mounts += await asyncio.to_thread(store.write, task.id, planned[store], (confined.uid, confined.gid))
+    spec, written = await _write_files(tracked, spec, files)
     try:
         async with _guard_volumes(tracked, starting=False):
             own = await subpaths.for_engine(host.engine, [as_volume(task, mount) for mount in spec.mounts])
-            resolved = msgspec.structs.replace(spec, image=image, mounts=own + mounts)
+            resolved = msgspec.structs.replace(spec, image=image, mounts=own + written.mounts)
             body, later = _build_request(tracked, resolved, networks)
             await host.log_limit.add_to(body)
             await _plan_start(tracked, body)
+            if kept is not None and kept_container.is_same(kept, body, networks, host.engine.api_version):
+                await kept_container.take_over(tracked, kept, networks)
+                await _finish_files(tracked, spec, written, kept.id, kept.config.hostname)
+                tracked.knows_notes = True
+                return
+            if kept is not None:
+                await kept_container.discard(tracked, kept)
             created = await host.engine.create(task.name, body)
     except EngineRefusal as error:
         if error.status != 409:
@@ -122,17 +143,74 @@ async def _create(tracked: TrackedTask, spec: ContainerSpec, values: Mapping[str
     try:
         for network, endpoint in later.items():
             await host.engine.connect(network, created, endpoint)
-        if confined.selinux and (label := (await host.engine.inspect(created)).mount_label):
-            for store in stores:
-                await asyncio.to_thread(store.label, task.id, label)
+        await _finish_files(tracked, spec, written, created, body.get("Hostname") or created[:12])
+        await _bring_moved_files(tracked, created)
         copies = [await host.contents.folder(task, mount.source) for mount in content_mounts(task.spec)]
         await owners.hand_over(host.engine, created, spec.mounts, copies)
-        await private_files.hand_over(host.engine, created, spec, host.files, task.id, files)
     except (EngineRefusal, VolumeError, OSError):
         await host.engine.remove(created)
         raise
     tracked.set_view(ContainerView(created, ContainerPhase.CREATED, hostname=body.get("Hostname", "")))
     tracked.knows_notes = True
+
+
+class _WrittenFiles(NamedTuple):
+    planned: dict[FileStore, list[PlannedFile]]
+    mounts: list[Mount]
+    confined: Confinement
+
+
+async def _write_files(
+    tracked: TrackedTask, spec: ContainerSpec, files: list[PlannedFile]
+) -> tuple[ContainerSpec, _WrittenFiles]:
+    """Write the secrets, configs and network files. Returns the spec without the mounts that they replace."""
+    task, host = tracked.task, tracked.host
+    if follows_compose(task.service_labels):
+        others, files = sent_folders.join_folders(spec, files)
+        spec = msgspec.structs.replace(spec, mounts=others)
+    of_networks = []
+    search, options = await asyncio.to_thread(default_search) if container_config.attaches(task) else ([], [])
+    if needs_resolver_file(task, host.engine.api_version, options):
+        of_networks += plan_resolver_file(spec, files, host.resolvers(task), search, options)
+    of_networks += hosts_file.plan_hosts_file(task, spec, files)
+    planned = {store: own for store, own in ((host.files, files), (host.resolver_files, of_networks)) if own}
+    confined = confinement(await host.engine.info()) if planned else Confinement()
+    mounts, points = [], [clean_path(mount.target) for mount in spec.mounts]
+    for store, own in planned.items():
+        mounts += await asyncio.to_thread(store.write, task.files_id, own, (confined.uid, confined.gid), points)
+    return spec, _WrittenFiles(planned, mounts, confined)
+
+
+async def _finish_files(
+    tracked: TrackedTask, spec: ContainerSpec, written: _WrittenFiles, container_id: str, hostname: str
+) -> None:
+    """Give the files what only the container can tell: its host name, its SELinux label and its accounts."""
+    task, host = tracked.task, tracked.host
+    if any(file.target == hosts_file.TARGET for file in written.planned.get(host.resolver_files, ())):
+        needs_gateway = any(entry.startswith(hosts_file.HOST_GATEWAY) for entry in spec.hosts)
+        text = hosts_file.format_hosts(task, spec, hostname, await _find_gateway(host.engine) if needs_gateway else "")
+        source = next(mount.source for mount in written.mounts if mount.target == hosts_file.TARGET)
+        await asyncio.to_thread(Path(source).write_text, text)
+    if written.confined.selinux and (label := (await host.engine.inspect(container_id)).mount_label):
+        for store in written.planned:
+            await asyncio.to_thread(store.label, task.files_id, label)
+    files = written.planned.get(host.files, [])
+    await private_files.hand_over(host.engine, container_id, spec, host.files, task.files_id, files)
+
+
+async def _find_gateway(engine: Engine) -> str:
+    """Return the address that the engine takes for `host-gateway`."""
+    if chosen := await asyncio.to_thread(read_host_gateway):
+        return chosen
+    pools = (await engine.get(dict[str, Any], "/networks/bridge"))["IPAM"]["Config"]
+    return str(next(it.get("Gateway") or ip_network(it["Subnet"])[1] for it in pools if "." in it["Subnet"]))
+
+
+async def _bring_moved_files(tracked: TrackedTask, container_id: str) -> None:
+    engine, is_of_project = tracked.host.engine, follows_compose(tracked.task.service_labels)
+    former = await asyncio.to_thread(tracked.host.moved.find, tracked.task) if is_of_project else ""
+    if former and any(it.id == former for it in await engine.list_containers([PROJECT])):
+        await own_files.copy_writes(engine, former, container_id)
 
 
 async def _plan_start(tracked: TrackedTask, body: dict[str, Any]) -> None:
@@ -221,6 +299,9 @@ async def start_container(tracked: TrackedTask, view: ContainerView) -> None:
             await tracked.host.engine.start(view.id)
         tracked.started_at = time.monotonic()
         await tracked.inspect()
+        if tracked.row is not None and tracked.view is not None and tracked.earlier_start:
+            tracked.row = endpoint_row(tracked.task, tracked.view, active=False)  # the engine may choose a new MAC
+            await tracked.host.networks.activate(tracked.row)
     except VolumeError as error:
         tracked.fail(str(error))
     except EngineRefusal as error:

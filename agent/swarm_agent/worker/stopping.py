@@ -93,7 +93,8 @@ async def remove_task(tracked: TrackedTask) -> None:
             if tracked.view is not None and tracked.view.life is ContainerPhase.RUNNING:
                 await stop_container(tracked, tracked.view)
             if tracked.view is not None:
-                await tracked.host.engine.remove(tracked.view.id)
+                await tracked.host.engine.remove(container_id := tracked.view.id)
+                tracked.host.holders.pop(container_id, None)
             tracked.view = None
         except EngineRefusal as error:
             log.warning("task %s: removal of its container failed: %s", tracked.task.id, error)
@@ -101,8 +102,10 @@ async def remove_task(tracked: TrackedTask) -> None:
             await asyncio.sleep(RETRY_SECONDS)
     if tracked.row is not None:
         await withdraw_row(tracked)
+    if any(not relative.leaving for relative in tracked.host.list_relatives(tracked.task)):
+        return
     if folder_images(tracked.task.spec) or tracked.task.spec.container_spec is None:  # a stray's spec is unknown
-        await tracked.host.contents.remove(tracked.task.id)
+        await tracked.host.contents.remove(tracked.task.files_id)
         await tracked.host.contents.release()
     for store in (tracked.host.files, tracked.host.resolver_files):
-        await asyncio.to_thread(store.remove, tracked.task.id)
+        await asyncio.to_thread(store.remove, tracked.task.files_id)

@@ -48,7 +48,8 @@ class TaskFacts:
     """`networked`: it has addresses of its own on cluster networks. `announced`: peers know them. `active`: peers may
     send traffic to it. `unhealthy`: we stopped it because its healthcheck failed. `opens_early`: OPEN_EARLY is due
     unless it is healthy. `sets_up`: its program initialises empty data. `survives`: the kernel has its process,
-    although the engine does not call it running. `forgotten`: we stopped it for that reason."""
+    although the engine does not call it running. `forgotten`: we stopped it for that reason. `inherits`: it has yet to
+    take over the container of an earlier task."""
 
     state: TaskState
     desired: TaskState
@@ -61,6 +62,7 @@ class TaskFacts:
     sets_up: bool = False
     survives: bool = False
     forgotten: bool = False
+    inherits: bool = False
 
 
 WAIT = Decision(Step.WAIT)
@@ -101,6 +103,8 @@ def decide(facts: TaskFacts) -> Decision:
 def _alive(facts: TaskFacts) -> Decision:
     """The next step of a task that is STARTING or RUNNING and should keep running."""
     view = facts.container
+    if view is None and facts.inherits:  # the earlier task may have run until now
+        return Decision(Step.PREPARE, TaskState.STARTING, "starting")
     if view is None or facts.forgotten:
         return failed(facts.state, FORGOTTEN if facts.forgotten else GONE)
     awaits_health = view.life is ContainerPhase.RUNNING and view.health is HealthState.STARTING

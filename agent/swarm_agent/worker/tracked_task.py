@@ -40,6 +40,7 @@ from .listeners import ListenerWatch
 from .log_limit import LogLimit
 from .memory_kills import MemoryKills
 from .merged_folders import MergedFolders
+from .moved_containers import MovedContainers
 from .observe import ContainerPhase, ContainerView, view_of
 from .pull import Puller
 from .survivors import Survivors
@@ -88,6 +89,9 @@ class RunnerContext:
     node: Node
     resolvers: Callable[[Task], list[str]]
     inspected: Callable[[Task, Container], Awaitable[None]]
+    passing_on: Callable[[Task, Container], Awaitable[None]]  # called before another task gets a task's container
+    list_relatives: Callable[[Task], list[TrackedTask]]  # the other tasks here with the same `files_id`
+    moved: MovedContainers
     changed: Callable[[TrackedTask], None]
     engine_lost: Callable[[], None]
     agent_socket: Path | None
@@ -97,6 +101,7 @@ class RunnerContext:
     up: asyncio.Event = field(default_factory=asyncio.Event)
     secrets: dict[str, Secret] = field(default_factory=dict)
     configs: dict[str, Config] = field(default_factory=dict)
+    holders: dict[str, str] = field(default_factory=dict)  # the task of each container, if it may have had another
     memory_kills: MemoryKills = field(default_factory=MemoryKills)
     survivors: Survivors = field(default_factory=Survivors)
     complete: bool = False  # a manager has sent a complete assignment
@@ -119,6 +124,7 @@ class TrackedTask:
         self.listeners = ListenerWatch()
         self.awaited_since = math.inf  # monotonic; when the wait for its routed ports began
         self.started_at = -math.inf  # monotonic; when this process started its container
+        self.earlier_start = ""  # the last start of its container under an earlier task, by the engine's clock
         self.first_probe = 0  # nanoseconds after which Compose would first have run its health check
         self.knows_notes = False  # those of its data; `setup` follows from them
         self.setup: Setup | None = None  # until its program has initialised its data
@@ -162,11 +168,15 @@ class TrackedTask:
         view = None
         with suppress_refusal(404):
             container = await self.host.engine.inspect(known)
+            if not self._holds(container.id):
+                return
             await self.host.inspected(self.task, container)
             view = view_of(container)
+            if container.state.started_at == self.earlier_start and self.earlier_start:
+                view = ContainerView(view.id, ContainerPhase.CREATED, hostname=view.hostname)
             if view.life is ContainerPhase.RUNNING:
                 self.host.survivors.note_running(view.id, view.pid, container.config.stop_signal)
-        if number <= self._view_number:
+        if number <= self._view_number or not self._holds(known):
             return
         self._view_number = number
         if view is not None and view.life is ContainerPhase.ENDED:
@@ -175,15 +185,19 @@ class TrackedTask:
         self.view = view
         self.wake()
 
+    def _holds(self, container_id: str) -> bool:
+        return self.host.holders.get(container_id, self.task.id) == self.task.id
+
     @property
     def unwanted(self) -> bool:
         return self.leaving or self.task.desired_state.rank >= TaskState.SHUTDOWN.rank
 
     @property
     def container_id(self) -> str:
-        """The id of its container, also if the engine no longer has it; "" if it never had one."""
+        """The id of its container, also if the engine no longer has it; "" if it never had one, or has passed it on."""
         reported = self.status.container_status
-        return self.view.id if self.view is not None else reported.container_id if reported is not None else ""
+        found = self.view.id if self.view is not None else reported.container_id if reported is not None else ""
+        return found if self._holds(found) else ""
 
     def survives(self) -> bool:
         """Tell whether the kernel has its process, although the engine does not call its container running."""
@@ -203,6 +217,7 @@ class TrackedTask:
             sets_up=self.setup is not None,
             survives=self.survives(),
             forgotten=self.was_forgotten,
+            inherits=self.task.keeps_container and self.status.container_status is None,
         )
 
     def report(self, decision: Decision, written: Sequence[str] = ()) -> None:

@@ -25,6 +25,7 @@ from swarm_agent.images.references import image_reference
 from swarm_agent.images.sharing import ImageSharing
 from swarm_agent.model.objects import Node, NodeDescription, Task
 from swarm_agent.model.service.container_labels import LOG_PROBE, believed
+from swarm_agent.model.service.extensions import follows_compose
 from swarm_agent.model.session import Assignments, TaskStatusUpdate
 from swarm_agent.model.specs import Platform
 from swarm_agent.model.states import TaskState
@@ -41,6 +42,7 @@ from .engine_calls import Container, Engine, Event
 from .files import FileStore
 from .log_limit import LogLimit
 from .merged_folders import MergedFolders
+from .moved_containers import MovedContainers
 from .observe import ENGINE_LOST, STOPPED, ContainerPhase, describe
 from .pull import Puller
 from .resolver_file import FOLDER as RESOLVERS
@@ -69,6 +71,12 @@ LEAVE_SECONDS = 40.0  # how long `remove_all` waits for tasks to end
 LEAVE_ENGINE_SECONDS = 5.0  # how long it waits for an unavailable engine
 
 
+def _doubt_exit(runner: Runner) -> str:
+    """Return an exit cause if the container's last exit may be that of an earlier task, which is no result of this."""
+    is_starting = runner.status.state.rank <= TaskState.STARTING.rank and runner.view is None
+    return "the agent restarted while the task started" if is_starting and runner.task.keeps_container else ""
+
+
 @dataclass(kw_only=True, eq=False)
 class Worker:
     """Runs the tasks that are assigned to this node."""
@@ -83,6 +91,7 @@ class Worker:
     report: Callable[[list[TaskStatusUpdate]], None]  # gets new observed states, once per iteration of the event loop
     resolvers: Callable[[Task], list[str]]  # the DNS servers of a task on cluster networks
     inspected: Callable[[Task, Container], Awaitable[None]]  # called after each inspection of a task's container
+    passing_on: Callable[[Task, Container], Awaitable[None]]  # called before another task gets a task's container
     agent_socket: Path | None = None  # what tasks get when they mount the engine's socket
     volumes: LocalVolumes | None = None  # guards the starts of containers
 
@@ -90,6 +99,7 @@ class Worker:
         self._file = StateFile(self.state_dir / STATE_FILE, self.node_id)
         self.contents = ContentCopies(self.engine, self._needing_content, lambda image: self.images.present(image))
         self.notes = DataNotes(self.state_dir)
+        self.moved = MovedContainers(self.state_dir)
         self._host = RunnerContext(
             engine=self.engine,
             networks=self.networks,
@@ -104,6 +114,9 @@ class Worker:
             node=Node(id=self.node_id),
             resolvers=self.resolvers,
             inspected=self.inspected,
+            passing_on=self.passing_on,
+            list_relatives=self._list_relatives,
+            moved=self.moved,
             changed=self._changed,
             engine_lost=self._engine_lost,
             agent_socket=self.agent_socket,
@@ -275,7 +288,7 @@ class Worker:
         task_id = runner.task.id
         await self._host.up.wait()
         while (container_id := self._strays.get(task_id)) is not None:
-            await self._inspect(runner, container_id)
+            await self._inspect(runner, container_id, _doubt_exit(runner))
             if task_id in self._strays:  # the inspection failed
                 await asyncio.sleep(RECONNECT_LONGEST)
                 await self._host.up.wait()
@@ -288,6 +301,14 @@ class Worker:
     def _is_wanted(self, task_id: str) -> bool:
         runner = self._runners.get(task_id)
         return runner is not None and not runner.unwanted and not runner.status.state.is_terminal
+
+    def _list_relatives(self, task: Task) -> list[TrackedTask]:
+        return [it for it in self._runners.values() if it.task.files_id == task.files_id and it.task.id != task.id]
+
+    async def find_own_data(self) -> dict[str, list[str]]:
+        """Report and return, by task id, the data that only the containers of projects have. Raises EngineError."""
+        runners = [it for it in self._runners.values() if follows_compose(it.task.service_labels)]
+        return {runner.task.id: await runner.notice_own_data() for runner in runners if not runner.task.job_iteration}
 
     def _needing_content(self) -> list[Task]:
         """A job's completed task counts, because the job may run again."""
@@ -346,7 +367,7 @@ class Worker:
         """Remove files that a crash left behind. Runs once, after the first complete assignment."""
         for store in (self._host.files, self._host.resolver_files):
             for task_id in await asyncio.to_thread(store.tasks):
-                if task_id not in self._runners:
+                if all(runner.task.files_id != task_id for runner in self._runners.values()):
                     await asyncio.to_thread(store.remove, task_id)
 
     # --- the engine ---------------------------------------------------------------------------------------------------
@@ -394,7 +415,8 @@ class Worker:
         """Compare all containers of this node with the tasks."""
         await self._host.survivors.scan()
         listed = await self.engine.list_containers([f"{NODE_ID_LABEL}={self.node_id}"])
-        containers = {(one.labels or {}).get(TASK_ID_LABEL, ""): one.id for one in listed}  # by task id
+        containers = {believed(it.names or (), it.labels or {}).get(TASK_ID_LABEL, ""): it.id for it in listed}
+        self._host.holders = {container_id: task_id for task_id, container_id in containers.items()}
         gate = asyncio.Semaphore(INSPECTIONS_AT_ONCE)
 
         async def inspect(runner: Runner) -> None:
@@ -402,8 +424,9 @@ class Worker:
             was_running = runner.view is None or runner.view.life is not ContainerPhase.ENDED
             started = runner.status.state in (TaskState.STARTING, TaskState.RUNNING)
             interrupted = was_running and started and self._outage
+            exit_cause = ENGINE_LOST if interrupted else _doubt_exit(runner)
             async with gate:
-                await runner.inspect(containers[runner.task.id], exit_cause=ENGINE_LOST if interrupted else "")
+                await runner.inspect(containers[runner.task.id], exit_cause=exit_cause)
 
         self._strays = {task_id: one for task_id, one in containers.items() if task_id not in self._runners}
         await asyncio.gather(*(inspect(runner) for task_id, runner in self._runners.items() if task_id in containers))

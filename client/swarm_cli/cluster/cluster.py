@@ -20,6 +20,7 @@ from swarm_client.api.schema import HistoryStep, LevelReport, RebalanceAnswer, S
 from swarm_client.operations.diagnosis import ProblemList, read_advice, read_problems
 from swarm_client.resources.cluster import read_membership, set_labels
 from swarm_client.resources.ends import read_explanation
+from swarm_client.resources.own_data import refresh_own_data
 from swarm_client.resources.typed_cluster import count_running_tasks, summarize_nodes
 from swarm_client.rules.words import format_count, format_stamp
 
@@ -239,6 +240,8 @@ def rebalance(client: Client, console: Console, service: str, dry_run: bool, aut
         set_labels(client, {REBALANCE: "auto" if auto == "on" else ""})
         console.print(f"automatic rebalancing is {auto}")
         return
+    for node in list_nodes(client) if not service else ():
+        refresh_own_data(client, node)
     answer: RebalanceAnswer = client.post("/swarm-agent/v1/rebalance", {"Service": service, "DryRun": dry_run})
     moves = answer["Moves"]
     if moves:

@@ -47,7 +47,8 @@ def drain(name: str, timeout: int | None, options: argparse.Namespace, output: O
     The command stops before a drain that would have one of these effects, unless --accept lists it:
 
       service  a service stops, because no other host can run it
-      data     a task starts without its data in an unmanaged volume, an anonymous volume or a host's folder
+      data     a task starts without its data in an unmanaged volume, an anonymous volume, a host's folder
+               or its container
 
     The host gets no new tasks until `swarm host activate`.
     """
@@ -203,7 +204,7 @@ def _change(operation: Operation, access: Access, name: str, node_id: str, wante
     if is_drain:
         advice = f"\n{hostname} stays drained until `swarm host activate {name}`."
         with _step(operation, "Move the tasks and volumes", warnings, advice):
-            warnings += availability.await_drain(access, node, hostname)
+            warnings += availability.await_drain(access, node, hostname, operation.pulse.note)
     with _step(operation, "Wait for the services" if is_drain else "Wait for the host", warnings, advice):
         failed, blocked = volume_changes.await_tasks(client, restarting, settings.timeout)
         warnings += failed + blocked

@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterator
 from swarm_cli.output import Output, harmless, is_terminal
 
 SILENCE = 7  # seconds without a line; the rest of ten is for a busy machine
+LONGEST_SILENCE = 60  # while a step names the same thing that it waits for
 _LOOK = 0.5  # seconds between two looks at the clock
 
 
@@ -21,6 +22,12 @@ class Pulse:
     def __init__(self, output: Output, clock: Callable[[], float] = time.monotonic) -> None:
         self._output, self._clock = output, clock
         self._begun = self._spoke = clock()
+        self._last, self._silence = "", SILENCE
+        self._detail = ""
+
+    def note(self, detail: str) -> None:
+        """Say what the present step of `during` waits for."""
+        self._detail = f": {detail}" if detail else ""
 
     def done(self, text: str) -> None:
         """Print a line that stays."""
@@ -32,7 +39,9 @@ class Pulse:
         """Say what runs now. Call it about twice a second."""
         if is_terminal(sys.stdout):
             _replace_line(self._timed(f"{text} ..."))
-        elif self._clock() - self._spoke >= SILENCE:
+        elif self._clock() - self._spoke >= (self._silence if text == self._last else SILENCE):
+            self._silence = min(2 * self._silence, LONGEST_SILENCE) if text == self._last and self._detail else SILENCE
+            self._last = text
             self.done(f"{text} ...")
 
     def clear(self) -> None:
@@ -51,7 +60,7 @@ class Pulse:
 
         def beat() -> None:
             while not over.wait(_LOOK):
-                self.busy(text)
+                self.busy(text + self._detail)
 
         thread = threading.Thread(target=beat, daemon=True)
         thread.start()
@@ -60,6 +69,7 @@ class Pulse:
         finally:
             over.set()
             thread.join()
+            self._detail = ""
             self.clear()
 
     def _timed(self, text: str) -> str:

@@ -13,7 +13,7 @@ from swarm_client.api.reading import Access
 from swarm_client.api.schema import Beginning
 from swarm_client.deploy.changes import Plan
 from swarm_client.deploy.data import writes
-from swarm_client.deploy.deployed import read_deployed
+from swarm_client.deploy.deployed import keeps_container, read_deployed
 from swarm_client.deploy.outcome import Outcome
 from swarm_client.deploy.reviewing import settle_findings
 from swarm_client.deploy.rollout.following import ADJUST, Follower, Order, ReleaseFailed, plan_again_if_overtaken
@@ -56,9 +56,10 @@ class Changing:
             self._follower.await_turn(self._timeout)
         self.state = read_deployed(Access(stack.client, False, self._timeout), stack.name)
 
-    def settle(self, plan: Plan) -> None:
+    def settle(self, plan: Plan, *, keeps_containers: bool = False) -> None:
         """Check what tasks have written, and apply the user's consent to all findings."""
-        plan.findings += writes.check_writes(self.state, plan)
+        kept = {short for short, change in plan.services.items() if keeps_containers and keeps_container(change.spec)}
+        plan.findings += (it for it in writes.check_writes(self.state, plan) if it.subject not in kept)
         warnings = self._follower.outcome.warnings
         try:
             settle_findings(self._client, plan, self.consent, warnings)
@@ -75,13 +76,14 @@ class Changing:
         first_steps: Sequence[PlannedStep] = (),
         entry: Beginning | None = None,
         failed_images: Sequence[str] = (),
+        keeps_containers: bool = False,
     ) -> None:
         """Let the cluster carry out the plan, and wait for that. Only an `entry` makes it a part of the history."""
         order = Order(
             purpose,
             self.state,
             plan,
-            {"Timeout": self._timeout, "FailedImages": list(failed_images)},
+            {"Timeout": self._timeout, "FailedImages": list(failed_images), "KeepsContainers": keeps_containers},
             entry,
             first_steps=first_steps,
         )

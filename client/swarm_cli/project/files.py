@@ -79,6 +79,14 @@ def project_folder(options: argparse.Namespace) -> str:
         return find_working_folder()
 
 
+def has_files(options: argparse.Namespace) -> bool:
+    """Return whether the options or the working folder lead to a project's files."""
+    try:
+        return bool(_request(options, Findings()).sources)
+    except ComposeError:
+        return False
+
+
 def name_elsewhere(options: argparse.Namespace) -> str:
     """The stack's name on a machine that has the project's files and none of its variables; "" if it has none."""
     try:

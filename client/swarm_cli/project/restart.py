@@ -1,4 +1,4 @@
-"""`swarm restart`: new tasks with the deployed settings."""
+"""`swarm restart`: new tasks with the deployed settings, in the same containers or in fresh ones."""
 
 from __future__ import annotations
 
@@ -14,8 +14,13 @@ from .stack import Stack
 
 
 def add_commands(commands: Commands) -> None:
-    parser = add_verb(commands, "restart", restart, "replace the tasks of the project's services")
+    parser = add_verb(commands, "restart", restart, "restart the project's services")
     add_services(parser)
+    parser.add_argument(
+        "--fresh",
+        action="store_true",
+        help="replace the containers as an update does, often without downtime, and drop their files outside of mounts",
+    )
     add_timeout(parser)
     add_allow(parser, drop_writes="writes")
     add_needless(parser, "--no-deps")
@@ -23,9 +28,10 @@ def add_commands(commands: Commands) -> None:
 
 
 @replanning
-def restart(session: Session, output: Output, services: list[str]) -> None:
-    """Replace tasks as an update does, and wait for the new ones. A job runs again only if you name it.
+def restart(session: Session, output: Output, services: list[str], fresh: bool) -> None:
+    """Stop each container and start it again, one replica after the other. A job runs again only if you name it.
 
+    A container keeps its files, so a service with one replica is down meanwhile.
     It does not read changed files; `swarm deploy` does. Only `swarm job run` waits for a job that has a trigger.
     """
     stack = Stack(session)
@@ -39,8 +45,8 @@ def restart(session: Session, output: Output, services: list[str]) -> None:
     if stopped and (services or all(stack.stopped([it]) for it in chosen)):
         raise ClientError(f"a restart does not start stopped services, and {stopped[0]}")
     output.warn(stopped)
-    changing.settle(plan)
+    changing.settle(plan, keeps_containers=not fresh)
     output.heading(f"Restarting {', '.join(plan.needs)} of {stack}")
-    changing.apply(plan)
+    changing.apply(plan, keeps_containers=not fresh)
     for job in (stack.short(it) for it in chosen if is_scheduled(it)):
         output.line(f"A run of {job} has started; `swarm job ls {job}` shows its result. `swarm job run` would wait.")

@@ -9,7 +9,7 @@ import threading
 from dataclasses import dataclass
 from functools import partial
 
-from swarm_cli.arguments import Commands, add_needless, add_timeout, add_verb
+from swarm_cli.arguments import Commands, add_allow, add_needless, add_timeout, add_verb
 from swarm_cli.output import Output
 from swarm_cli.session import Session
 from swarm_client.api.answers import Json
@@ -21,6 +21,7 @@ from swarm_client.api.schema import Task
 from swarm_client.transport.streams import open_stream
 
 from . import attach
+from .files import has_files
 from .stack import Stack
 
 RUNS = "/swarm-agent/v1/runs"
@@ -39,6 +40,7 @@ def add_commands(commands: Commands) -> None:
     )
     add_needless(parser, "--rm", "--no-deps")
     add("-p", "--publish", type=_no_ports, help=argparse.SUPPRESS)
+    add_allow(parser)
     add_timeout(parser, "the task to start")
     attach.add_arguments(parser)
 
@@ -50,12 +52,13 @@ def _no_ports(_text: str) -> None:
 def run(session: Session, options: argparse.Namespace, output: Output) -> int:
     """Run a command with the deployed image, variables, secrets, networks and volumes of a service.
 
+    A service under a profile need not be deployed: the command then reads the files, and builds its image.
     The task gets no traffic, and is removed afterwards. `swarm run` exits with the command's exit code.
     """
     request, stack = _request(options), Stack(session)
-    [service], client = stack.services([options.service]), stack.client
-    output.aside(f"In a new task of {stack.short(service)}, {stack}")
-    created = client.post(RUNS, {**request, "Service": service["ID"]})
+    client, subject = stack.client, _choose_service(session, stack, options.service)
+    output.aside(f"In a new task of {options.service.replace('.', '-')}, {stack}")
+    created = client.post(RUNS, {**request, **subject})
     output.warn(f"{text}; use `swarm exec` or --share-volumes to write" for text in created["Warnings"])
     job, over = _Job(client, created["ID"], options.timeout, output), threading.Event()
     threading.Thread(target=job.renew_until, args=(over,), daemon=True).start()
@@ -69,6 +72,16 @@ def run(session: Session, options: argparse.Namespace, output: Output) -> int:
         cleanup.pop_all()
     output.line(created["Name"].removeprefix(f"{stack.name}_"))
     return 0
+
+
+def _choose_service(session: Session, stack: Stack, name: str) -> Json:
+    """Return the fields of the request that name a deployed service, or that describe a tool under a profile."""
+    if name.replace(".", "-") not in map(stack.short, stack.services()) and has_files(session.options):
+        from .tools import request_tool  # it is slow to load, and few runs need it
+
+        if tool := request_tool(session, name):
+            return tool
+    return {"Service": stack.services([name])[0]["ID"]}
 
 
 def _request(options: argparse.Namespace) -> Json:

@@ -26,7 +26,7 @@ def add_commands(commands: Commands) -> None:
 def stop(session: Session, output: Output, services: list[str]) -> None:
     """Scale services to 0, in reverse dependency order, and wait until their tasks have ended.
 
-    Volumes stay, but the containers are removed. `swarm start` or the next deployment starts new containers.
+    The containers and volumes stay. `swarm start` or the next deployment starts them again.
     """
     scaling = Scaling(session)
     state = scaling.state

@@ -28,6 +28,7 @@ GRACE, INTERVAL, RETRIES = 6, 10, 3  # as in compose.yaml
 RESTART_DELAY = 5  # the cluster's
 ADDRESS = re.compile(r"\b(?:10|172|192\.168)(?:\.\d+){2,3}\b(?!/)|\bfd[0-9a-f]{2}:[0-9a-f:]+")
 CONSTANT = ("10.0.0.2", "10.0.1.10", "192.168.77.254")
+ALLOWED = ("--allow", "difference:web.ipv6-only")
 Entry = namedtuple("Entry", "time service run what")
 
 
@@ -275,7 +276,7 @@ class Cluster(Side):
 
     def up(self):
         self.init()
-        self.project.deploy()
+        self.project.deploy(*ALLOWED)
 
     def replace(self):
         command = [*deploying.COMMAND[:-1], "restart", "--timeout=900"]
@@ -287,8 +288,7 @@ class Cluster(Side):
         compose.observe()
         self._visits, self._journal_length, self._names = compose._visits, compose._journal_length, compose._names
         self.init()
-        assert "choose another subnet" in self.project.deploy("--allow", "move:oracle", code=1)
-        self.project.deploy("--allow", "move:oracle", SUBNET="192.168.78")
+        self.project.deploy("--allow", "move:oracle", *ALLOWED)
         return self.observe()
 
     def is_steady(self):

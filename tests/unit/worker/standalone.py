@@ -46,4 +46,6 @@ async def _ignore(task: Task, container: Container) -> None:
 def standalone_worker(engine: Any, **more: Any) -> Worker:
     """`more`: the remaining arguments of `Worker`."""
     images: Any = EngineImages(engine)
-    return Worker(engine=engine, resolvers=lambda task: [], inspected=_ignore, images=images, **more)
+    return Worker(
+        engine=engine, resolvers=lambda task: [], inspected=_ignore, passing_on=_ignore, images=images, **more
+    )

@@ -4,6 +4,7 @@ A zone is one network. Its names are in lower case and also resolve with the suf
     SERVICE, ALIAS            the service's VIP while it has a task; in dnsrr mode the addresses of its active tasks
     tasks.SERVICE, tasks.ALIAS the addresses of the active tasks
     TASK, ID, HOSTNAME        one task's address: its container's name, the container's short id, its hostname
+    PROJECT-SERVICE-SLOT      Compose's name for a container: the task's address, or the VIP if there is only slot 1
     _PORT._PROTO.(any of the first two)   SRV of a named port
     PTR                       of VIPs and task addresses
 
@@ -24,7 +25,7 @@ from __future__ import annotations
 
 import ipaddress
 from collections import defaultdict
-from collections.abc import Container, Iterable, Mapping, Sequence
+from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import NamedTuple
@@ -191,6 +192,7 @@ def _part(network: str, members: Sequence[Member], dual: DualStack | None, vips6
     found: dict[Key, set[Record]] = defaultdict(set)
     rows = with_stand_ins([row for _, row, _, _ in members])
     reaches_some = any(row.active and is_reached for (*_, is_reached), row in zip(members, rows, strict=True))
+    slots, active_slots = {row.slot for row in rows}, {row.slot for row in rows if row.active}
     for (owner, _, on_network, is_reached), row in zip(members, rows, strict=True):
         addresses = _packed(on_network.ip, dual)
         if not addresses:
@@ -211,6 +213,10 @@ def _part(network: str, members: Sequence[Member], dual: DualStack | None, vips6
         for name in shared:  # these names exist even without addresses
             found[key(name)].update(virtual or (active if is_preferred else ()))
             found[key(f"tasks.{name}")].update(active)
+        if row.own_name and (row.active or row.slot not in active_slots):
+            lasting = virtual if virtual and max(slots) <= 1 else addresses  # programs keep an address for long
+            for name in _list_container_names(row, on_network.aliases):
+                found[UnsignedName(name)].update(lasting)
         if not row.active:
             continue
         through = f"{row.service_name}.{network}".lower() if virtual else direct
@@ -223,6 +229,13 @@ def _part(network: str, members: Sequence[Member], dual: DualStack | None, vips6
                     found[key(label + name)].add(ServiceRecord(through, port.target))
                 found[key(f"{label}tasks.{name}")].add(ServiceRecord(direct, port.target))
     return ZonePart(members, {key: tuple(records) for key, records in found.items()})
+
+
+def _list_container_names(row: EndpointRow, aliases: Iterable[str]) -> Iterator[str]:
+    """Yield the names that Compose 2 and Compose 1 give the task's container. One alias is its name in the file."""
+    for alias in aliases:
+        if (project := row.service_name.removesuffix(f"_{alias.replace('.', '-')}")) != row.service_name:
+            yield from (separator.join((project, alias, str(row.slot or 1))).lower() for separator in "-_")
 
 
 def _task_name(owner: str, row: EndpointRow) -> str:

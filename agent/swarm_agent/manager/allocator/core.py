@@ -23,6 +23,7 @@ from msgspec.structs import replace
 from swarm_agent.manager.predicates import is_live
 from swarm_agent.manager.reconcile.core_loop import CoreLoop
 from swarm_agent.model.network import predefined
+from swarm_agent.model.network.fixed_addresses import list_fixed_addresses
 from swarm_agent.model.objects import (
     Cluster,
     Endpoint,
@@ -35,6 +36,7 @@ from swarm_agent.model.objects import (
     TaskStatus,
 )
 from swarm_agent.model.routing.routes import routing
+from swarm_agent.model.service.extensions import follows_compose
 from swarm_agent.model.specs import EndpointSpec, ServiceSpec, TaskSpec
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import SECOND, rfc3339
@@ -44,7 +46,7 @@ from swarm_client.rules.subnets import DEFAULT_POOL, DEFAULT_SUBNET_SIZE
 
 from .networks import Shortage, allocated, is_allocated, with_ipv6
 from .pools import to_int
-from .ports import PortTable, assign, complete, declared, is_ingress, published
+from .ports import PortTable, assign, complete, declared, is_ingress, published, router_ports
 from .reservations import NodeNetworks, Reservations
 
 PENDING = "pending task scheduling"
@@ -250,9 +252,12 @@ class AllocatorCore:
             raise
 
     def _task_address(self, network: Network, task: Task) -> str:
+        fixed, pool = list_fixed_addresses(task.spec).get(network.id), self._reservations.pools.get(network.id)
+        if fixed and pool is not None:
+            return pool.text(to_int(fixed))
         if not task.wanted_address:
             return self._spare_address(network, f"an address for task {task.id}", task)
-        pool, number = self._reservations.pools.get(network.id), to_int(task.wanted_address)
+        number = to_int(task.wanted_address)
         if pool is None or number in pool.held or not pool.first <= number <= pool.last:
             why = "it is in use" if pool is not None and number in pool.held else "it is outside the allocatable range"
             raise Shortage(f"cannot allocate address {task.wanted_address} on network {network.spec.name}: {why}")
@@ -324,6 +329,8 @@ class AllocatorCore:
         networks = self._networks_of(task.spec, service)
         if service is not None and routing(service.spec.labels) and _lacks_overlay(networks):
             networks.insert(0, self._ingress())  # routers reach the task there
+        if service is not None and _does_without_ingress(service.spec, networks):
+            networks = [network for network in networks if not network.spec.ingress]
         for network in networks:
             addresses = with_ipv6(network, self._task_address(network, task)) if network.is_overlay else []
             attachments.append(NetworkAttachment(network=network, addresses=addresses))
@@ -363,6 +370,14 @@ def endpoint_of(service: Service) -> Endpoint | None:
 def _lacks_overlay(networks: list[Network]) -> bool:
     """Whether a task on these networks has no overlay, but could join one."""
     return not any(network.is_overlay or network.spec.name in predefined.ALONE for network in networks)
+
+
+def _does_without_ingress(spec: ServiceSpec, networks: list[Network]) -> bool:
+    """Whether a task has only Compose's interfaces. Published ports arrive on the network of its default route.
+
+    The routers reach a project's own proxy on ingress."""
+    has_way_out = any(it.is_overlay and not (it.spec.ingress or it.spec.internal) for it in networks)
+    return has_way_out and follows_compose(spec.labels) and not router_ports(spec)
 
 
 def _must_wait(service: Service, other: Service, port: tuple[str, int]) -> bool:

@@ -1,7 +1,7 @@
 """Tracks the addresses, subnets and VNIs that each stored object holds.
 
 * A network holds its subnet and its VNI.
-* A service holds its VIPs.
+* A service holds its VIPs and its fixed addresses.
 * A node holds its own address on each network in use on it, and what its host uses outside the cluster.
 * A task holds its addresses, its service's VIPs, and the subnet and VNI of its networks until it is observed to have
   ended. So removing a service or network does not free resources that a container still uses. Freeing them early causes
@@ -14,6 +14,7 @@ from collections import defaultdict
 from typing import Any
 
 from swarm_agent.model.network.dualstack import dual_stack, ipv6_config
+from swarm_agent.model.network.fixed_addresses import list_fixed_addresses
 from swarm_agent.model.network.overlaps import uses_of
 from swarm_agent.model.objects import Endpoint, Network, Node, Service, Task
 from swarm_agent.model.routing.routes import is_router
@@ -40,7 +41,8 @@ def addresses(obj: Claimant) -> list[tuple[str, int]]:
         own = [(network_id, to_int(text)) for network_id, text in attached if ":" not in text]
         return own + (_vips(obj.endpoint) if obj.endpoint is not None else [])
     if isinstance(obj, Service):
-        return _vips(obj.endpoint)
+        fixed = list_fixed_addresses(obj.spec.task_template)
+        return _vips(obj.endpoint) + [(network_id, to_int(address)) for network_id, address in fixed.items()]
     if isinstance(obj, Node):
         return [(network_id, to_int(text)) for network_id, text in obj.attachments.items()]
     return []

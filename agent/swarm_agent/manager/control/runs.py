@@ -20,6 +20,7 @@ from swarm_agent.model.specs import (
     HealthConfig,
     NetworkAttachmentConfig,
     Placement,
+    Replicated,
     ReplicatedJob,
     RestartPolicy,
     ServiceMode,
@@ -31,14 +32,14 @@ from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
 
 from .lookup import find
-from .services import create_service, require_manual_runs
+from .services import create_service, require_manual_runs, with_ids
 
 _IDENTITY = re.compile(r"\{\{\s*\.(Service\.Name|Task\.Slot)\s*\}\}")
 
 
 def create(tx: Tx, request: RunRequest, rng: random.Random) -> tuple[Service, list[str]]:
     """The job, and what the user must know. Raises ClusterError."""
-    service = find(tx, Service, request.service)
+    service = find(tx, Service, request.service) if request.spec is None else _imagine_service(tx, request)
     require_manual_runs(service.spec)
     name, template = service.spec.name, _template(service, request)
     managed = _managed(tx, service, template)
@@ -63,6 +64,14 @@ def create(tx: Tx, request: RunRequest, rng: random.Random) -> tuple[Service, li
     )
     warnings = [f"volume {it} is read-only here, because {name} is its only writer" for it in sorted(guarded)]
     return create_service(tx, spec, rng, registry_auth=service.registry_auth), warnings
+
+
+def _imagine_service(view: Reader, request: RunRequest) -> Service:
+    """A tool under a profile has no task of its own, so the run is the only writer of its volumes."""
+    spec = with_ids(view, request.spec or ServiceSpec())
+    return Service(
+        spec=replace(spec, mode=ServiceMode(replicated=Replicated(replicas=0))), registry_auth=request.registry_auth
+    )
 
 
 def _template(service: Service, request: RunRequest) -> TaskSpec:

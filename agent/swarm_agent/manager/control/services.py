@@ -44,6 +44,7 @@ from swarm_client.rules.job_labels import MANUAL, keep_waiting
 
 from . import backup_plans, capacity, labels, routes, service_spec, volume_defaults, volume_rules
 from .dependencies import check_dependencies
+from .fixed_addresses import check_fixed_addresses
 from .lookup import candidates, find
 from .normalize import normalize_service
 
@@ -318,6 +319,7 @@ def unknown_networks(view: Reader, spec: ServiceSpec) -> list[str]:
 
 @concerning("Networks")
 def _check_networks(view: Reader, spec: ServiceSpec) -> None:
+    check_fixed_addresses(view, spec)
     for config in spec.task_template.networks:
         network = view.get(Network, config.target)
         if network is not None and network.spec.ingress:

@@ -75,6 +75,7 @@ def status(report: TaskStatus, stamp: str) -> TaskStatus:
     if report.wait and report.wait not in WAITS:
         report = replace(report, wait="")
     written = list(map(_truncate, report.written[:MAX_WRITTEN]))
+    report = replace(report, own_data=list(map(_truncate, report.own_data[:MAX_WRITTEN])))
     return replace(
         report, timestamp=stamp, message=_truncate(report.message), err=_truncate(report.err), written=written
     )

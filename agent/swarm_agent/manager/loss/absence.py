@@ -122,7 +122,7 @@ def _of_data(run: LossSimulation, service: Service, tasks: Sequence[Task], kept:
     if kept and all(is_replica(run, service, volume) for volume in volumes):
         text = f"{name} runs {kept} of {kept + len(tasks)} tasks until {run.host} is back"
         return LossFinding("volume", name, OK if volumes else WARNING, text)
-    folders = {path for task in tasks for path in mobility.host_folders(task)}
+    folders = {path for task in tasks for path in (*mobility.host_folders(task), *task.status.own_data)}
     data = join_names([*(f"volume {volume}" for volume in sorted(volumes)), *sorted(folders)])
     who = f"{format_count(len(tasks), 'task')} of {name}" if kept else name
     verb = "pause" if kept and len(tasks) > 1 else "pauses"

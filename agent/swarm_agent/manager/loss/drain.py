@@ -22,6 +22,8 @@ from swarm_agent.model.times import rfc3339
 from swarm_agent.model.volume.volume_labels import LABEL, LOCAL, MANAGED, mounts_of
 from swarm_agent.model.volume.volumes import Volume, VolumeState
 from swarm_agent.store.tx import Tx
+from swarm_client.rules.folders import SCRATCH
+from swarm_client.rules.words import join_names
 
 from .services import survivors
 from .simulation import LossSimulation, copy_of, simulate_eviction
@@ -105,6 +107,12 @@ def _find_left_data(run: LossSimulation) -> Iterator[LossFinding]:
         for folder in sorted({path for task in here for path in _list_written_folders(task)}):
             text = f"{name} starts on another host without the files that it has in {folder} on {run.host}"
             yield LossFinding("data", name, BAD, text, f"keep them in a managed volume. {_DISPOSABLE}")
+        if paths := sorted({path for task in here for path in task.status.own_data}):
+            text = f"{name} starts on another host without {join_names(paths)}, which only its container has"
+            remedy = (
+                f"save the data with `swarm cp`, and mount a volume for it. List temporary data in the label {SCRATCH}"
+            )
+            yield LossFinding("data", name, BAD, text, remedy)
 
 
 def _list_written_folders(task: Task) -> set[str]:

@@ -11,6 +11,7 @@ from collections.abc import Iterable
 
 from swarm_agent.manager.predicates import WAITING, Mode, is_live, is_running, is_unfit
 from swarm_agent.model.host.checks import Effect, effect_on, engine_is_silent, refusals
+from swarm_agent.model.network.fixed_addresses import list_fixed_addresses
 from swarm_agent.model.objects import Task
 from swarm_agent.model.specs import Mount
 from swarm_agent.model.volume.volume_labels import local_mounts
@@ -21,7 +22,8 @@ from .stop_first import finds_room_soon
 
 def has_data(task: Task) -> bool:
     """Whether the task has data on its host, or writes to a volume that other hosts can mount."""
-    return bool(local_mounts(task.spec) or task.status.written) or any(map(_is_written, task.spec.container.mounts))
+    has_files = bool(local_mounts(task.spec) or task.status.written or task.status.own_data)
+    return has_files or any(map(_is_written, task.spec.container.mounts))
 
 
 def _is_written(mount: Mount) -> bool:
@@ -33,7 +35,8 @@ def needs_stand_in(plan: ServicePlan, task: Task) -> bool:
     node = plan.node_of(task) if task.node_id else None
     if node is None or not node.faults:
         return False
-    return plan.mode is Mode.REPLICATED and effect_on(node) is Effect.REPLACE and not has_data(task)
+    is_tied = has_data(task) or list_fixed_addresses(task.spec)
+    return plan.mode is Mode.REPLICATED and effect_on(node) is Effect.REPLACE and not is_tied
 
 
 def may_write_unseen(plan: ServicePlan, task: Task) -> bool:

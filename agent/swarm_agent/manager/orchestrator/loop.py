@@ -175,7 +175,9 @@ class Orchestrator:
             return service is not None and DEPENDS_ON in service.spec.labels
         if old.status.state is new.status.state:
             return False
-        is_awaited = bool(new.update or new.claims) or new.cause not in _FILLING or HOST in new.service_labels
+        is_awaited = (
+            bool(new.update or new.claims or new.kept_from) or new.cause not in _FILLING or HOST in new.service_labels
+        )
         return has_ended(new) or (is_running(new) and is_awaited)
 
     def _node_changed(self, node_id: str, old: Node | None, new: Node | None) -> None:

@@ -6,6 +6,7 @@
   are deleted. These are kept: the newest task of a slot without a live task (it shows that the slot must
   stay empty), the tasks of an update in progress, attempts that no task has counted yet (attempts.py), a task
   whose anonymous volume its successor has yet to take over, and the last one that has done its work (way_back.py).
+* A task stays in both cases while a later task will start its container again (kept_containers.py).
 """
 
 from __future__ import annotations
@@ -24,7 +25,8 @@ def reap_removed(plan: ServicePlan) -> None:
     """Delete tasks that have desired state REMOVE and have stopped."""
     removed = [task for task in plan.tasks.values() if task.desired_state is TaskState.REMOVE]
     # A node that left the cluster will never report on its tasks.
-    plan.delete(task for task in removed if has_ended(task) or not was_assigned(task) or plan.node_of(task) is None)
+    gone = [task for task in removed if has_ended(task) or not was_assigned(task) or plan.node_of(task) is None]
+    plan.delete([task for task in gone if not plan.has_awaited_container(task)])
 
 
 def reap_history(plan: ServicePlan) -> None:
@@ -42,7 +44,7 @@ def reap_history(plan: ServicePlan) -> None:
         old = [task for task in others if _may_go(task) and not (updating and task.update == updating)]
         last_done = next((task for task in reversed(tasks) if stays_complete(service.spec, task)), None)
         old = [task for task in old if task is not last_done and not _has_awaited_data(task, tasks)]
-        plan.delete(old[: len(tasks) - limit])
+        plan.delete([task for task in old if not plan.has_awaited_container(task)][: len(tasks) - limit])
         if plan.more:
             return
 

@@ -62,7 +62,8 @@ def why_not(service: Service, tasks: Iterable[Task], *, explicit: bool) -> str:
     if not explicit:
         if not may_rebalance(service.spec.labels):
             return f"its label {REBALANCE} is off"
-        if service.spec.labels.get(REBALANCE) != "on" and _keeps_data(service):
+        has_data = _keeps_data(service) or any(task.status.own_data for task in live)
+        if service.spec.labels.get(REBALANCE) != "on" and has_data:
             return "its tasks keep data on their nodes; to move them, name the service or label it swarm.rebalance=on"
     if update_state(service) in ACTIVE:
         return "it is being updated"

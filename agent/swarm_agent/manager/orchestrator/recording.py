@@ -34,7 +34,7 @@ def record_ends(plan: ServicePlan) -> None:
     records = []
     for task, cause in plan.while_room(due):
         records.append(build_record(plan.tx, task, cause))
-        if task.desired_state is TaskState.REMOVE and has_ended(task):
+        if task.desired_state is TaskState.REMOVE and has_ended(task) and not plan.has_awaited_container(task):
             plan.delete([task])
         else:
             plan.mark_recorded(task)

@@ -28,6 +28,7 @@ from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import SECOND, rfc3339
 from swarm_agent.store.tx import Tx
 
+from . import kept_containers
 from .attempts import count_attempts
 from .defaults import restart_policy
 from .dependencies import Gate, IsCurrent, Wait
@@ -37,6 +38,7 @@ from .tasks import (
     SlotKey,
     age_order,
     by_slot,
+    histories,
     is_dirty,
     is_waiting,
     may_run_on,
@@ -152,6 +154,8 @@ class ServicePlan:
         task = replace(task, cause=cause.value, must_listen=self.must_listen, usual_start=self._usual_start, **fields)
         if self.gate.needs:
             task = self._gated(task)
+        if self.keeps_containers:
+            task = kept_containers.name_container(self.service, task, self.list_whole_slot(task))
         if restart_policy(task.spec).max_attempts:
             task = replace(task, attempts=count_attempts(task, self._history(task)))
         task = self.tasks[task.id] = self.tx.create(task)
@@ -159,6 +163,27 @@ class ServicePlan:
         self._created[slot_of(task, self.mode)].append(task)
         self._touch(task.id)
         return task
+
+    @cached_property
+    def keeps_containers(self) -> bool:
+        return kept_containers.keeps_containers(self.tx, self.service)
+
+    def list_whole_slot(self, task: Task) -> list[Task]:
+        """The stored tasks in the slot of this one, also those with desired state REMOVE."""
+        key = slot_of(task, self.mode)
+        ids = dict.fromkeys(other.id for other in (*self._whole_slots.get(key, ()), *self._created[key]))
+        return [self.tasks[id_] for id_ in ids if id_ in self.tasks]
+
+    @cached_property
+    def _whole_slots(self) -> dict[SlotKey, list[Task]]:
+        """As of the first call. Grouping again after each change would take quadratic time."""
+        return histories(self.service, self.tasks.values())
+
+    def has_awaited_container(self, task: Task) -> bool:
+        if not self.keeps_containers:
+            return False
+        is_stopped = kept_containers.is_stopped(self.service, self.tasks.values())
+        return kept_containers.is_awaited(self.service, task, self.list_whole_slot(task), is_stopped=is_stopped)
 
     def successor_of(self, task: Task) -> Task:
         """The task as it would be with the service's current spec."""
@@ -177,15 +202,7 @@ class ServicePlan:
 
     def _history(self, task: Task) -> list[Task]:
         """The other tasks in the slot of a task that is not stored yet, oldest first."""
-        key = slot_of(task, self.mode)
-        ids = dict.fromkeys(other.id for other in (*self._first_slots.get(key, ()), *self._created[key]))
-        found = (self.tasks[id_] for id_ in ids if id_ in self.tasks)
-        return [other for other in found if other.desired_state is not TaskState.REMOVE]
-
-    @cached_property
-    def _first_slots(self) -> dict[SlotKey, list[Task]]:
-        """`slots` as of the first call. Grouping again after each change would take quadratic time."""
-        return self.slots()
+        return [other for other in self.list_whole_slot(task) if other.desired_state is not TaskState.REMOVE]
 
     def wait(self, task: Task | None = None) -> Wait | None:
         """The dependency that this task, or else a new one, must wait for. The service is planned again when it may be

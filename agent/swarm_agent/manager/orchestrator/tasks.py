@@ -21,6 +21,7 @@ from swarm_agent.model.routing.routes import routing
 from swarm_agent.model.service import constraints
 from swarm_agent.model.service.extensions import (
     bound_ports,
+    domain_name,
     follows_compose,
     links,
     publish_addresses,
@@ -156,6 +157,13 @@ def may_run_on(service: Service, node: Node) -> bool:
     return not placement.constraints or constraints.node_satisfies(placement.constraints, node)
 
 
+_FIXED_LABELS = (
+    *(task_options, wants_plain_engine, links, domain_name),
+    *(publish_addresses, bound_ports, publish_nodes, publish_ipv6),
+)
+"""They read the labels that cannot change in a running task."""
+
+
 def is_dirty(service: Service, task: Task, node: Node | None) -> bool:
     """Whether the task must be replaced to match the service's spec. A placement change is ignored if the task's node
     meets the new constraints. New registry credentials count only if the task has no image yet or was rejected
@@ -167,7 +175,7 @@ def is_dirty(service: Service, task: Task, node: Node | None) -> bool:
         wanted = msgspec.structs.replace(wanted, placement=task.spec.placement)
     if wanted != task.spec or (service.registry_auth != task.registry_auth and not _has_image(task)):
         return True
-    for read in (task_options, wants_plain_engine, links, publish_addresses, bound_ports, publish_nodes, publish_ipv6):
+    for read in _FIXED_LABELS:
         if read(task.service_labels) != read(service.spec.labels):
             return True
     if _routed_differently(service, task):

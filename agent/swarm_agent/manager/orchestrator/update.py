@@ -69,6 +69,7 @@ from .defaults import update_config
 from .dependencies import Wait
 from .faults import fault_obstacle
 from .former_routes import keep_former_routes
+from .kept_containers import is_restarted
 from .service_plan import ServicePlan
 from .slots import why_needed
 from .stop_first import finds_room_soon, is_unplaceable, obstacle
@@ -343,7 +344,8 @@ def describe_reversal(view: Reader, service: Service, ended: UpdateStatus, now: 
 
 
 def _stops_first(plan: ServicePlan, outdated: list[Task], order: str) -> bool:
-    return order != "start-first" or any(replaces_in_place(plan, task) for task in outdated)
+    is_restart = plan.keeps_containers and any(is_restarted(plan.service, task) for task in outdated)
+    return order != "start-first" or is_restart or any(replaces_in_place(plan, task) for task in outdated)
 
 
 def _start(plan: ServicePlan, tasks: list[Task], update_id: str, order: str) -> None:
@@ -351,12 +353,12 @@ def _start(plan: ServicePlan, tasks: list[Task], update_id: str, order: str) -> 
     outdated = [task for task in tasks if plan.is_outdated(task)]
     ready = [task for task in tasks if is_live(task) and task not in outdated]
     stop_first = _stops_first(plan, outdated, order)
+    for task in outdated:
+        if is_live(task) and (stop_first or not is_running(task)):
+            plan.desire(task, TaskState.SHUTDOWN)
     if ready:
         # A restart already created a task with the current spec. Adopt it; it starts when its delay is over.
         plan.change(ready[-1], update=update_id, must_listen=plan.must_listen)
     else:
         state = TaskState.READY if stop_first else TaskState.RUNNING
         plan.create_after(tasks[-1], Cause.UPDATE, desired_state=state, update=update_id)
-    for task in outdated:
-        if is_live(task) and (stop_first or not is_running(task)):
-            plan.desire(task, TaskState.SHUTDOWN)

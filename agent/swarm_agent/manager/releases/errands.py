@@ -88,7 +88,10 @@ def _declare(tx: Tx, look: Look, stored: ReleaseStep) -> Service:
     if stored.former_spec is not None and spec.mode == stored.former_spec.mode and not was_stopped:
         spec = replace(spec, mode=present.spec.mode)  # another client may have scaled it
     options |= {"shares_routes": step.shares_routes, "keeps_previous": present.update_status is not None}
-    return services.update_service(tx, present.id, present.version.index, spec, rng, **options)
+    updated = services.update_service(tx, present.id, present.version.index, spec, rng, **options)
+    if look.release.terms.keeps_containers:
+        return tx.update(replace(updated, restart=spec.task_template.force_update))
+    return updated
 
 
 def _read_wait(look: Look, stored: ReleaseStep) -> float:

@@ -136,15 +136,18 @@ class SchedulerCore:
         return [self._assign(task, info, demand, CONFIRMED, stamp)]
 
     def _follow_data(self, tasks: list[Task], demand: Demand, now: int) -> tuple[list[Task], list[Task]]:
-        """Decide the tasks of one group whose volumes tell their node. Returns the decisions and the other tasks."""
-        if not local_mounts(tasks[0].spec):
+        """Decide the tasks of one group whose data tells their node. Returns the decisions and the other tasks."""
+        if not local_mounts(tasks[0].spec) and not any(task.kept_on for task in tasks):
             return [], tasks
         decisions, free, stamp = [], [], rfc3339(now)
         for task in tasks:
             homes = [] if task.cause == REBALANCE else list(self._homes.of(task))
             fitting = (info for info in homes if demand.refuses(info) is None and not info.penalty(demand.key, now))
+            keeper = self.nodes.nodes.get(task.kept_on)  # a program that crashes often still needs its files
             if (pin := pin_of(self._ledger, task)) is not None:
                 decisions += self._decide_pinned(task, pin, demand, stamp)
+            elif keeper is not None and demand.refuses(keeper) is None:
+                decisions.append(self._assign(task, keeper, demand, ASSIGNED, stamp))
             elif (home := next(fitting, None)) is not None:
                 decisions.append(self._assign(task, home, demand, ASSIGNED, stamp))
             elif reason := _why_home_refuses(homes, demand):

@@ -18,10 +18,10 @@ def host_folders(task: Task) -> list[str]:
 
 
 def has_data(service: Service, task: Task) -> bool:
-    """Whether another host would lack something that the task mounts."""
+    """Whether another host would lack something that the task mounts, or data in its container."""
     if service.spec.labels.get(LABEL) == LOCAL and not task.claims:
         return False
-    return bool(local_mounts(task.spec) or host_folders(task))
+    return bool(local_mounts(task.spec) or host_folders(task) or task.status.own_data)
 
 
 def may_move(service: Service, task: Task) -> bool:

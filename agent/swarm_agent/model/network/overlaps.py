@@ -8,7 +8,7 @@ from ipaddress import ip_network
 from swarm_agent.model.base import Object, always
 from swarm_agent.model.errors import InvalidArgument
 from swarm_agent.model.objects import Network, Node
-from swarm_agent.model.report.host_use import MEMBER, NETWORK, HostUse, bounded, clash, overlaps, valid
+from swarm_agent.model.report.host_use import ADDRESS, MEMBER, NETWORK, HostUse, bounded, clash, overlaps, valid
 
 Hosts = Mapping[str, Sequence[HostUse]]
 """A host's name → what it uses."""
@@ -54,9 +54,25 @@ def find(networks: Iterable[Network], hosts: Hosts) -> list[Overlap]:
     return sorted(filter(None, found), key=lambda overlap: (not overlap.vital, overlap.network))
 
 
+def find_for_new(network: Network, hosts: Hosts) -> list[Overlap]:
+    """The overlaps of a new network. An engine's network of the same name makes way, as in a move from Compose."""
+
+    def omit_namesake(uses: Sequence[HostUse]) -> list[HostUse]:
+        namesakes = [it for it in uses if it.kind == NETWORK and it.place.replace(".", "-") == network.spec.name]
+        own = [
+            use
+            for it in namesakes
+            for use in overlaps(it.subnet, uses)
+            if use.kind == ADDRESS or use.subnet == it.subnet
+        ]
+        return [use for use in uses if use not in own]
+
+    return find([network], {name: omit_namesake(uses) for name, uses in hosts.items()})
+
+
 def check_new(network: Network, hosts: Hosts) -> None:
     """Raises InvalidArgument if a new network would cut a host off."""
-    for overlap in find([network], hosts):
+    for overlap in find_for_new(network, hosts):
         if overlap.vital:
             raise InvalidArgument(f"{overlap.problem}; choose another subnet, or omit the subnet to get a free one")
 

@@ -1,7 +1,7 @@
 """Options of a service for which Swarm's API has no field: labels under our own prefixes.
 
     swarm.task.*    how its containers are created (devices, privileged, pid, ipc, shm_size, runtime, gpus, socket) and
-                    when they start (depends_on, start_within), and which names they see (compose, links)
+                    when they start (depends_on, start_within), and their names (compose, links, domainname)
     swarm.job.*     when a job runs (cron, missed, overlap)
     swarm.update.*  how it is updated (place_within, max_down, check, watch)
     swarm.publish.* where its published ports are open (addresses, ports, nodes, ipv6)
@@ -44,6 +44,7 @@ DEPENDS_ON = "swarm.task.depends_on"
 COMPOSE = "swarm.task.compose"
 LINKS = "swarm.task.links"
 START_WITHIN = "swarm.task.start_within"
+DOMAIN_NAME = "swarm.task.domainname"
 CRON = job_labels.CRON
 MISSED = job_labels.MISSED
 OVERLAP = job_labels.OVERLAP
@@ -79,6 +80,7 @@ _NODE_TEST = re.compile(
     r"\s*(==|!=)\s*([A-Za-z0-9:_./-]+)"
 )
 _PROBE_PATH = re.compile(r"/[A-Za-z0-9._~%!$&()*+,;=:@/?-]{0,254}")
+_DOMAIN_NAME = re.compile(r"[a-zA-Z0-9_.-]{1,64}")  # the kernel's limit
 _RUNTIME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9._-]*")
 
 
@@ -193,6 +195,12 @@ def read_runtime(text: str) -> str:
     return text
 
 
+def read_domain_name(text: str) -> str:
+    if not _DOMAIN_NAME.fullmatch(text):
+        raise ValueError(f"{text!r:.300} is not a domain name of up to 64 characters, such as example.com")
+    return text
+
+
 def read_addresses(text: str) -> tuple[str, ...]:
     """Parse host addresses and subnets, such as "10.0.0.5, 192.168.7.0/24", into sorted subnets."""
     found = set()
@@ -293,6 +301,7 @@ READERS: dict[str, Callable[[str], Any]] = {
     DEPENDS_ON: depends_on.parse,
     COMPOSE: read_bool,
     LINKS: read_links,
+    DOMAIN_NAME: read_domain_name,
     START_WITHIN: read_duration,
     programs.LABEL: programs.parse_label,
     file_owners.PRIVATE: read_bool,
@@ -383,6 +392,10 @@ def follows_compose(labels: Mapping[str, str]) -> bool:
 def links(labels: Mapping[str, str]) -> tuple[tuple[str, str], ...]:
     """The aliases that only this service's tasks see, each with the name that it stands for."""
     return _read(labels, LINKS, ())
+
+
+def domain_name(labels: Mapping[str, str]) -> str:
+    return _read(labels, DOMAIN_NAME, "")
 
 
 def start_within(labels: Mapping[str, str]) -> int:

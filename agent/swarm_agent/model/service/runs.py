@@ -14,6 +14,7 @@ from collections.abc import Mapping
 
 from swarm_agent.model.base import Object
 from swarm_agent.model.objects import Service
+from swarm_agent.model.specs import ServiceSpec
 
 from .depends_on import STACK
 
@@ -29,6 +30,8 @@ class RunRequest(Object, frozen=True):
     """What is None or empty stays as in the service."""
 
     service: str = ""
+    spec: ServiceSpec | None = None  # in place of `service`, for one that is not deployed
+    registry_auth: str = ""  # for that spec's image
     slot: int = 1  # whose volumes it gets
     entrypoint: list[str] | None = None
     args: list[str] = []

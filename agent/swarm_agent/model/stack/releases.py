@@ -131,6 +131,7 @@ class ReleaseTerms(Object, frozen=True):
     local_images: list[str] = []  # the new images that no registry has
     failed_images: list[str] = []  # that a rollback or a removal withdraws
     drops_writes: list[str] = []  # the services whose tasks may lose the files that they have written
+    keeps_containers: bool = False  # a restart stops each container, and starts it again
 
 
 class Submission(Object, frozen=True):

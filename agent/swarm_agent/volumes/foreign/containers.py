@@ -9,7 +9,7 @@ from typing import Any
 import msgspec
 
 from swarm_agent.model.host.survey import BoundPort, ForeignContainer, ForeignMount
-from swarm_agent.model.service.container_labels import OWN_LABEL
+from swarm_agent.model.service.container_labels import OWN_LABEL, believed
 from swarm_agent.system.engine import EngineHttp, suppress_refusal
 from swarm_agent.system.listeners import normalize_address
 from swarm_agent.volumes.engine_volumes import TASK_ID_LABEL
@@ -62,7 +62,7 @@ class HostContainer(msgspec.Struct, frozen=True, rename="pascal"):
 
     @property
     def task_id(self) -> str:
-        return "" if self.is_helper else self.get_label(TASK_ID_LABEL)
+        return believed(self.names or (), self.labels or {}).get(TASK_ID_LABEL, "")
 
     @property
     def reserved_for(self) -> str:

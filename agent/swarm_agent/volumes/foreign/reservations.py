@@ -1,8 +1,8 @@
 """Occupies the names of Compose's containers, so that `docker compose up` fails before it reaches a task's data.
 
 Every version of Compose stops at a name that is taken. The occupying container has none of Compose's labels, so
-`down` and `--remove-orphans` do not see it. It runs, so a prune spares it. It keeps its name without the agent and
-through a reboot.
+`down` and `--remove-orphans` do not see it. It cannot start, so a script's `docker restart`, `kill` or `exec` on the
+old name fails. It keeps its name without the agent and through a reboot. After a prune, the agent creates it again.
 
 A name is reserved while the host has a container of the service, even an ended one. That bridges restarts.
 It stays reserved while Compose would start on outdated data (name_notes.py).
@@ -18,13 +18,16 @@ from collections.abc import Iterable, Mapping, Sequence
 from swarm_agent.model.service.depends_on import STACK
 from swarm_agent.system.engine import EngineHttp, EngineRefusal
 from swarm_agent.volumes.engine_volumes import EngineVolume
-from swarm_agent.volumes.holder import remove_container, require_empty_image, sleeper
+from swarm_agent.volumes.holder import remove_container, require_empty_image
 
-from .containers import PROJECT, RESERVED_FOR, HostContainer, find_original
+from .containers import PROJECT, RESERVED_FOR, HostContainer, find_original, is_running
 
 log = logging.getLogger(__name__)
 
 IMAGE = "swarm-reserved-name"
+_PROGRAM = (
+    "/the container is now a task of the cluster; use swarm restart or swarm exec"  # the engine's error quotes it
+)
 _TEMPORARY = re.compile(r"^[0-9a-f]{12}_")  # Compose puts it before the name while it recreates a container
 
 Names = dict[str, str]
@@ -70,15 +73,22 @@ def _derive_names(task: HostContainer, labels: Mapping[str, Mapping[str, str]]) 
 
 async def reserve_names(engine: EngineHttp, wanted: Names, containers: Sequence[HostContainer]) -> None:
     """Occupy the wanted names that are free. Raises EngineError."""
-    free = sorted(wanted.keys() - {it.name for it in containers})
+    running = [it for it in containers if it.reserved_for and it.name in wanted and is_running(it)]  # of release 0.10
+    for container in running:
+        await remove_container(engine, container.id)
+    free = sorted(wanted.keys() - {it.name for it in containers if it not in running})
     if free:
         await require_empty_image(engine, IMAGE)
     for name in free:
-        await engine.ask("POST", "/containers/create", {"name": name}, sleeper(IMAGE, {RESERVED_FOR: wanted[name]}, []))
+        settings = {"NetworkMode": "none", "LogConfig": {"Type": "none"}}
+        body = {
+            "Image": IMAGE,
+            "Entrypoint": [_PROGRAM],
+            "Labels": {RESERVED_FOR: wanted[name]},
+            "HostConfig": settings,
+        }
+        await engine.ask("POST", "/containers/create", {"name": name}, body)
         log.info("reserved the container name %s, so that Compose cannot start a second %s", name, wanted[name])
-    stopped = {it.name for it in containers if it.reserved_for and it.state in ("created", "exited")}
-    for name in (*free, *(stopped & wanted.keys())):
-        await engine.ask("POST", f"/containers/{name}/start")
 
 
 async def release_names(engine: EngineHttp, reservations: Sequence[HostContainer]) -> None:

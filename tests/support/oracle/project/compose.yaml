@@ -215,9 +215,9 @@ networks:
     labels: {oracle.network: "1"}
     ipam:
       config:
-        - subnet: ${SUBNET:-192.168.77}.0/24
-          ip_range: ${SUBNET:-192.168.77}.64/28
-          gateway: ${SUBNET:-192.168.77}.254
+        - subnet: 192.168.77.0/24
+          ip_range: 192.168.77.64/28
+          gateway: 192.168.77.254
 
 volumes:
   filled:

@@ -1340,6 +1340,7 @@ class ReleaseTerms(TypedDict, total=False):
     LocalImages: list[str]
     FailedImages: list[str]
     DropsWrites: list[str]
+    KeepsContainers: bool
 
 
 class Replicated(TypedDict, total=False):
@@ -1747,6 +1748,7 @@ class TaskStatus(TypedDict, total=False):
     ContainerStatus: ContainerStatus
     PortStatus: PortStatus
     Written: list[str]
+    OwnData: list[str]
     End: ObservedEnd
     Start: StartRecord
     Wait: str

@@ -97,7 +97,7 @@ def _has_other_driver(old: Node, new: Node) -> bool:
 _AS_IN_SWARM = "works as in Swarm; Compose ignores it"
 _GPU_LABEL = "becomes part of the label `swarm.task.gpus`"
 _SCHEDULED = "see [Compose's jobs](services.md#composes-jobs)"
-_NO_FIXED_ADDRESS = "services have no fixed address; use the service's name"
+_NO_FIXED_ADDRESS = "only `ipv4_address` gives a task a fixed address"
 _CPU_LIMIT = "services have no such setting; limit CPU usage with `cpus`"
 _OWN_NAMESPACE = "each task has its own namespace; remove the key, or run this container outside the cluster"
 _HOOK = "tasks have no hooks; put the command into the image's entrypoint"
@@ -210,7 +210,7 @@ _MOUNT = _make_fields(
 _ATTACHMENT = _make_group(
     aliases=TEXTS,
     driver_opts=PAIRS,
-    ipv4_address=_mark_ignored(TEXT, _NO_FIXED_ADDRESS, in_stacks=True),
+    ipv4_address=Key(TEXT, "needs a single replica, which is updated stop-first", in_stacks=False),
     ipv6_address=_mark_ignored(TEXT, _NO_FIXED_ADDRESS, in_stacks=True),
     link_local_ips=_mark_ignored(TEXTS, _NO_FIXED_ADDRESS),
     mac_address=_mark_ignored(TEXT, _NO_FIXED_ADDRESS),
@@ -276,7 +276,7 @@ SERVICE = Fields(
         dns=TEXT_OR_TEXTS,
         dns_opt=TEXTS,
         dns_search=TEXT_OR_TEXTS,
-        domainname=_mark_ignored(TEXT, "services have no domain name; put it into `hostname`"),
+        domainname=Key(TEXT, "becomes the label `swarm.task.domainname`", in_stacks=False),
         entrypoint=COMMAND,
         env_file=Items(_ENV_FILE, identity=lambda item: item.get("path"), short=short.to_list),
         environment=Key(PAIRS, "Swarm's templates, such as `{{.Task.Slot}}`, are expanded; other braces stay"),
@@ -388,7 +388,7 @@ _SUBNET = _make_group(
     subnet=TEXT,
     ip_range=TEXT,
     gateway=Key(TEXT, "is reserved; each host routes through an address of its own"),
-    aux_addresses=_mark_ignored(PAIRS, "the cluster allocates all addresses of a subnet; narrow them with `ip_range`"),
+    aux_addresses=Key(PAIRS, "are reserved when the network is created", in_stacks=False),
 )
 _NETWORK = _make_group(
     name=TEXT,

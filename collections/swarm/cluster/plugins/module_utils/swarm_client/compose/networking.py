@@ -9,6 +9,7 @@ from ..resources.publications import ADDRESSES, BOUND_PORTS
 from ..resources.routes import HOST_LABEL
 from ..rules import ipv6_ports
 from ..rules.route_labels import ROUTED_PORT
+from ..rules.subnets import FIXED_ADDRESS
 from .nodes import Node
 from .objects import Objects
 from .short_syntax import parse_port_range
@@ -22,8 +23,8 @@ def translate_networks(name: str, service: Node, objects: Objects) -> list[Json]
     if mode and mode.value != "default":
         if mode.value not in ("host", "none", "bridge"):
             raise mode.make_error(
-                "tasks cannot share a network namespace; put both services on one network, where they reach each "
-                "other by name"
+                "tasks cannot share a network namespace; put both services on one network, give each its own ports, "
+                "and let them reach each other by name instead of localhost"
             )
         if service["networks"]:
             raise mode.make_error("a service cannot have both network_mode and networks; remove one")
@@ -34,7 +35,11 @@ def translate_networks(name: str, service: Node, objects: Objects) -> list[Json]
         aliases = [*entry.get("aliases", []), name]
         aliases += [alias for alias in dict.fromkeys(others) if alias not in aliases]
         network = objects.add_network(key, entry)
-        found.append({"name": network, "aliases": aliases, "driver_opts": entry.get("driver_opts")})
+        options = entry.get("driver_opts")
+        if entry["ipv4_address"] and not objects.stack_file and not objects.project.preview:  # it has other subnets
+            options = {**(options or {}), FIXED_ADDRESS: entry.get("ipv4_address")}
+            objects.networks[key].setdefault("reserved", []).append(entry.get("ipv4_address"))
+        found.append({"name": network, "aliases": aliases, "driver_opts": options})
     return sorted(found, key=lambda entry: entry["name"])
 
 

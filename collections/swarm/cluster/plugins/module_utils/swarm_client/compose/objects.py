@@ -101,7 +101,11 @@ class Objects:
         subnets = [
             {key: item.get(key) for key in ("subnet", "gateway", "ip_range")} for item in entry["ipam"]["config"]
         ]
+        reserved = [
+            address.value for item in entry["ipam"]["config"] for _name, address in item["aux_addresses"].items()
+        ]
         return {
+            **({"reserved": reserved} if reserved and not self.stack_file else {}),
             "labels": self.make_labels(entry["labels"]),
             "attachable": bool(entry["attachable"]),
             "internal": bool(entry["internal"]),

@@ -17,17 +17,23 @@ def list_host_resources(params: Json) -> list[str]:
     """Return what a service shares only with the tasks on its host: paths, volumes, and the host's network."""
     mounts = [it for it in params["mounts"] if is_tied_to_host(it) or _is_in_memory(it)]
     sources = [it["source"] for it in mounts if not _OF_THE_SYSTEM.fullmatch(it["source"]) and "{{" not in it["source"]]
-    uses_host = _is_on_host(params) or any("host-gateway" in addresses for addresses in params["hosts"].values())
-    return sorted({*sources, *([HOST_NETWORK] if uses_host and params.get("replicas") == 1 else [])})
+    uses_host = _uses_gateway(params) or (_is_on_host(params) and params.get("replicas") == 1)
+    return sorted(
+        {*sources, *([HOST_NETWORK] if uses_host and not params.get("mode", "").startswith("global") else [])}
+    )
 
 
 def drop_unshared_resources(local: dict[str, list[str]], services: dict[str, Json]) -> dict[str, list[str]]:
     """Drop the host resources that hold no persistent data, unless two services share them."""
     fleeting = {HOST_NETWORK} | {it["source"] for one in services.values() for it in one["mounts"] if _is_in_memory(it)}
     alone = {thing for thing in fleeting if sum(thing in things for things in local.values()) < 2}
-    if not any(HOST_NETWORK in local[name] and _is_on_host(params) for name, params in services.items()):
-        alone.add(HOST_NETWORK)  # published ports answer on every host
+    if any(HOST_NETWORK in local[name] and _uses_gateway(params) for name, params in services.items()):
+        alone.discard(HOST_NETWORK)  # a program of the server may listen there
     return {name: [thing for thing in things if thing not in alone] for name, things in local.items()}
+
+
+def _uses_gateway(params: Json) -> bool:
+    return any("host-gateway" in addresses for addresses in params["hosts"].values())
 
 
 def _is_on_host(params: Json) -> bool:

@@ -32,11 +32,11 @@ MOST_FILES = 1000
 
 @dataclass(frozen=True)
 class Project:
-    """A loaded project. `document` has only the active services; `inactive` names those of other profiles."""
+    """A loaded project. `document` has only the active services; `inactive` has the profiles of the others."""
 
     name: str
     document: Node
-    inactive: list[str]
+    inactive: dict[str, list[str]]
     request: Request
     findings: Findings
     compose_files: Sequence[str] = ()  # with those of `include` and `extends`
@@ -81,13 +81,13 @@ def _load_unmasked_project(request: Request, findings: Findings, name_variable: 
     document = fold_jobs(document, findings)
     findings.stop_if_refused()
     _warn_of_unknown_profiles(document["services"], request.profiles, findings)
-    services, inactive = {}, []
+    services, inactive = {}, {}
     blanks: dict[str, dict[str, str]] = {}
     files = EnvFiles(document["services"], request, findings)
     for key, service in document["services"].items():
         profiles = service.get("profiles")
         if profiles and not {"*", *profiles} & set(request.profiles):
-            inactive.append(key)
+            inactive[key] = profiles
             continue
         with findings.collect_errors():
             service = drop_overridden_ports(service) if request.stack_file else service

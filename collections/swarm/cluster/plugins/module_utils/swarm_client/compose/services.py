@@ -9,6 +9,7 @@ from typing import Any
 from ..api.answers import Json
 from ..deploy.desired import BRACES
 from ..resources.stack import IMAGE_LABEL
+from ..rules.subnets import FIXED_ADDRESS
 from .labels import translate_labels
 from .local_paths import LocalPaths
 from .mounts import translate_mounts
@@ -33,6 +34,8 @@ def translate_service(name: str, service: Node, image: str, is_job: bool, object
     mounts, files = translate_mounts(service, objects, local)
     ports, port_labels = translate_ports(service, objects)
     labels, container_labels = translate_labels(service, objects)
+    if service["domainname"] and not objects.stack_file:
+        labels["swarm.task.domainname"] = service.get("domainname")
     if service["logging"].get("driver") == "local":
         advice = "remove the driver to keep them for a week"
         objects.findings.warn(service["logging"]["driver"], f"these logs are deleted with their container; {advice}")
@@ -77,6 +80,7 @@ def _choose_rollout_defaults(key: str, params: Json) -> Json:
         )
         or any(port["mode"] == "host" for port in params["publish"])
         or any(network["name"] == "host" for network in params["networks"])
+        or any(FIXED_ADDRESS in (network["driver_opts"] or {}) for network in params["networks"])
         or params["placement"]["replicas_max_per_node"]
         or params["reservations"]["generic"]
         or params["devices"]

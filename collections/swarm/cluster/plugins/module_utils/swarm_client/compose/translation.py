@@ -12,13 +12,14 @@ from ..resources.service_values import image_name
 from ..resources.stack_variables import digest_variables
 from . import preview_warnings, stored
 from .builds import Build, choose_image_name, include_base_digests, translate_build
-from .differences import list_differences
+from .differences import list_differences, refuse_needed_key
 from .folder_kinds import Recall, recall_nothing
 from .folder_ranges import find_folder_ranges
 from .former_name import find_former_values
 from .keys import FILE
 from .labels import warn_about_replaced_labels
 from .local_paths import LocalPaths
+from .mentions import Mentions
 from .mounts import find_stray_paths
 from .networking import check_published_once
 from .nodes import ComposeError, Node
@@ -85,8 +86,11 @@ def _translate_unmasked_project(project: Project, recall: Recall) -> Translation
             with findings.collect_errors():
                 objects.add_blob(kind, key, entry)
     findings.stop_if_refused()
+    mentions = Mentions(services, found, objects, local)
+    if not objects.stack_file:
+        _refuse_needed_keys(project, mentions)
     desired: dict[str, Any] = {"services": found, "networks": dict(sorted(objects.networks.items())), **objects.blobs}
-    steps = _make_steps(project, found, after, built)
+    steps = _make_steps(project, found, after, built, mentions)
     for name, reports in local.list_secret_files().items():
         steps[to_cluster_name(name)].setdefault("secret_files", []).extend(reports)
     desired.update(steps=steps, places=objects.places, variables=_collect_variable_facts(project, objects))
@@ -138,6 +142,13 @@ def _report_unsupported_keys(project: Project) -> None:
             project.findings.warn(node, f"ignored: {key.text}")
         elif key.support is KeySupport.REFUSED and (node.key.rpartition(".")[2], node.value) not in _DEFAULTS:
             project.findings.refuse(node, key.text)
+
+
+def _refuse_needed_keys(project: Project, mentions: Mentions) -> None:
+    for node, key in list_keys(project.document, FILE):
+        if key.support is KeySupport.IGNORED:
+            refuse_needed_key(node, key.text, mentions, project.findings)
+    project.findings.stop_if_refused()
 
 
 _DEFAULTS = (("cgroup", "private"),)
@@ -201,7 +212,9 @@ def _make_recipes(built: dict[str, Build], local: LocalPaths, project: Project) 
     return found
 
 
-def _make_steps(project: Project, found: dict[str, Any], after: Needs, built: dict[str, Build]) -> dict[str, Step]:
+def _make_steps(
+    project: Project, found: dict[str, Any], after: Needs, built: dict[str, Build], mentions: Mentions
+) -> dict[str, Step]:
     local = drop_unshared_resources({short: list_host_resources(params) for short, params in found.items()}, found)
     steps = {}
     for name, service in project.document["services"].items():
@@ -218,6 +231,6 @@ def _make_steps(project: Project, found: dict[str, Any], after: Needs, built: di
             steps[short]["blank_env_files"] = blanks
         if replaced := project.replaced_env_files.get(name):
             steps[short]["replaced_env_files"] = replaced
-        if differences := list_differences(service):
+        if differences := list_differences(name, project.document, mentions):
             steps[short]["differences"] = differences
     return steps

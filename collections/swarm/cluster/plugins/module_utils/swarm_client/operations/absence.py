@@ -13,13 +13,14 @@ from ..api import schema
 from ..api.answers import Json
 from ..api.client import Client
 from ..api.errors import ApiError, ClientError
-from ..api.objects import list_nodes, list_services, list_tasks
+from ..api.objects import inspect_node, list_nodes, list_services, list_tasks
 from ..api.parts import labels_of, runs_as_job
 from ..api.polling import poll, retry_request
 from ..api.schema import LossFinding, NodeSpec
 from ..deploy.data.anonymous_volumes import list_anonymous_folders
 from ..resources.cluster import find_node, node_summary
 from ..resources.health import problems, short_by_drains
+from ..resources.own_data import refresh_own_data
 from ..resources.routes import ROUTER_LABEL, describe_router_problem, read_routers, read_routes
 from ..resources.typed_cluster import summarize_nodes, update_node
 from ..resources.volumes import list_managed_volumes
@@ -128,6 +129,7 @@ class Absence:
                 )
             subject = f"the cluster is not healthy enough to reboot {self.host}"
             self._wait_until_clear(self._list_cluster_problems, subject, _advise_ignoring(), min(SETTLE, self._timeout))
+        refresh_own_data(self._client, inspect_node(self._client, self._id))
         return self._check_costs(accepted)
 
     def _check_costs(self, accepted: Collection[str]) -> schema.Absence:

@@ -9,6 +9,7 @@ from ..api.errors import ClientError
 from ..api.levels import read_feature_level
 from ..api.objects import list_services, list_tasks
 from ..api.parts import hostname_of, node_state_of, runs_as_job
+from ..api.polling import Tell, ignore
 from ..api.reading import Access
 from ..api.schema import Absence, DataWarning, LossFinding, Node, Task
 from ..deploy.data.folder_reading import describe_drain_losses
@@ -16,8 +17,10 @@ from ..deploy.data.storage import read_fixed_host
 from ..resources import volumes
 from ..resources.cluster import node_summary
 from ..resources.kills import KillWatch
+from ..resources.own_data import refresh_own_data
 from ..rules import levels
 from ..rules.remedies import Action
+from ..rules.words import join_names
 from .absence import find_lost_folders, format_cost, has_begun
 
 COSTS = ("data", "service")
@@ -45,6 +48,7 @@ def check_drain(
     is_ready, is_rebooting = node["Status"]["State"] == "ready", has_begun(node_summary(node))
     if node["Spec"].get("Availability") == "drain" or not (is_ready or is_rebooting):  # its tasks have left
         return stopped
+    refresh_own_data(client, node)
     costs = list(_predict_costs(client, node, left))
     costs += find_lost_folders(client, node["ID"]) if is_ready else []
     losses = describe_drain_losses(client, node["ID"]) if is_ready else []
@@ -91,15 +95,16 @@ def _explain_costs(host: str, costs: list[LossFinding], accepted: Collection[str
     return [heading, *map(format_cost, refused), f"To accept that, {Action.ACCEPT_DRAIN(kinds)}."]
 
 
-def await_drain(access: Access, node: Node, name: str) -> list[str]:
+def await_drain(access: Access, node: Node, name: str, note: Tell = ignore) -> list[str]:
     """Wait until the node's tasks have ended and its volumes have moved. Returns a warning for each volume that stays,
-    and for each service whose task was killed. Raises ClientError."""
+    and for each service whose task was killed. `note` gets what is left, again and again. Raises ClientError."""
     client, kills = access.client, KillWatch(access.client)
 
     def check_drained() -> tuple[bool, list[str]]:
         tasks = list_tasks(client, filters={"node": {node["ID"]: True}})
         services = {item["ID"]: item["Spec"]["Name"] for item in list_services(client)}
         left, owned = _list_running_tasks(tasks, services), volumes.list_owned_volumes(client, node["ID"])
+        note(join_names([f"volume {volume['Name']}" for volume in owned if volumes.is_leaving(volume)] or left))
         return not left and not any(map(volumes.is_leaving, owned)), [*left, *map(volumes.describe_volume_state, owned)]
 
     if node_state_of(node) != "down":

@@ -11,28 +11,18 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True)
 class Difference:
-    """The texts are Markdown for the manual. `note` is for the plan of new `{services}` whose files reveal the row."""
+    """The texts are Markdown for the manual. `note` is for the plan of new `{services}` whose files reveal the row.
+    If the row `stops`, such a service needs consent."""
 
     subject: str
     compose: str
     cluster: str
     advice: str
     note: str = ""
+    stops: bool = False
 
 
 _LIFE = {
-    "new-container": Difference(
-        "Files outside of mounts",
-        "stay through a crash, a restart and a reboot",
-        "are lost, because each task is a new container",
-        "A task can start on any host. Put what must stay, such as generated keys, into a volume.",
-    ),
-    "host-name": Difference(
-        "Host name of a service without data",
-        "stays until the container is recreated",
-        "is new for each task",
-        "An update runs two tasks side by side. Set `hostname` for a fixed name.",
-    ),
     "kept-host-name": Difference(
         "Host name of a service with data",
         "is the container's id",
@@ -88,53 +78,46 @@ _NETWORK = {
         "A service's name",
         "gives the addresses of its containers",
         "gives one virtual address; inside the service, that of the task itself",
-        "The address outlives the tasks. `tasks.NAME` gives all of theirs.",
+        "The address outlives the tasks. Let service discovery ask for `tasks.NAME`, which gives all of theirs.",
+        "Prometheus would find one target for all replicas of {services}, because its name gives one virtual address.",
+        stops=True,
     ),
     "peer-address": Difference(
         "The address of a client in the project",
-        "is that of its container, and has a reverse name",
-        "is that of its host on the network, and has no name",
-        "Trust the subnet, not a service's name. With `deploy.endpoint_mode: dnsrr`, a server sees its clients' own.",
-    ),
-    "container-names": Difference(
-        "Generated names, such as `shop-db-1`",
-        "resolve, and are the reverse names",
-        "do not exist; the reverse name is the task's",
-        "Use the service's name, or add the old name to `aliases`.",
+        "is that of its container, whose name is its reverse name",
+        "is that of its host on the network, and has no name; a task's reverse name is the task's",
+        "Trust the subnet, not one client. With `deploy.endpoint_mode: dnsrr`, a server sees its clients' own.",
+        "{services} names the fixed address of a client, but would see another address when that client calls it.",
+        stops=True,
     ),
     "container-name": Difference(
-        "`container_name`",
-        "names the container, for `docker restart` and `docker kill`",
-        "is only a DNS alias",
-        "Let scripts and hooks call `swarm restart` or `swarm exec`.",
+        "A command on a container's name, such as `docker restart shop-db-1`",
+        "reaches the container",
+        "fails; after a move, `docker stop` does nothing",
+        "Let scripts and hooks call `swarm restart`, `swarm stop` or `swarm exec`.",
         "container_name is only a DNS alias, so `docker restart` and `docker kill` do not reach {services}. "
         "Let scripts call `swarm restart` or `swarm exec`.",
     ),
-    "domain-name": Difference("`domainname`", "is set", "is ignored with a warning", "Put it into `hostname`."),
     "subnet": Difference(
         "A network without `ipam`",
         "gets a /16 of 172.16.0.0/12",
         "gets a /24 of the cluster's pool, by default in 10.0.0.0/8",
         "Each host's engine uses the former for itself. The plan names settings that trust only Compose's range.",
     ),
-    "moved-subnet": Difference(
-        "A network with a `subnet`, in a move",
-        "has that subnet",
-        "needs another one; the plan refuses the same",
-        "Compose's network still has it on the host. Change it in your copy of the project.",
-    ),
     "gateway": Difference(
         "A network's `gateway`",
         "is the default route",
         "is reserved; the default route is the host's own address on the network",
-        "Each host routes for its own tasks.",
+        "Each host routes for its own tasks. Reach the server through `host-gateway`, and trust the whole subnet.",
+        "{services} names the gateway of a network, but no host has that address in the cluster.",
+        stops=True,
     ),
     "mtu": Difference("MTU", "1500", "50 less than the host's; 110 less with encryption", "VXLAN needs the room."),
     "ingress": Difference(
-        "Interfaces of a service with `ports`",
+        "Interfaces of a service that publishes port 80 or 443",
         "one for each network",
         "one more, for the network `ingress`",
-        "Published ports arrive there, so listen on `0.0.0.0`.",
+        "The routers pass on requests there, so listen on `0.0.0.0`.",
     ),
     "resolver": Difference(
         "`/etc/resolv.conf` with `dns`",
@@ -148,6 +131,7 @@ _NETWORK = {
         "answers over IPv4 too",
         "The routing mesh carries IPv4. Block the port in your provider's firewall.",
         "Unlike in Compose, a port on [::] also answers over IPv4: {services}.",
+        stops=True,
     ),
     "ipv6-client": Difference(
         "The address of a client over IPv6",
@@ -168,12 +152,6 @@ _FILES = {
         "belongs to its owner on the server",
         "belongs to the account that the image may switch to; a move keeps the owner",
         "Your own uid means nothing in the container. See [Private files](deploy-data.md#private-files).",
-    ),
-    "sent-folder": Difference(
-        "A small read-only folder",
-        "is a read-only mount",
-        "is a tmpfs with a read-only mount for each file; root can add files",
-        "Its files travel as configs. See [Files and data](deploy-data.md#files-and-data).",
     ),
     "data-folder": Difference(
         "A writable folder of the project",

@@ -48,6 +48,7 @@ _ROWS = (
     *_make_rows(Place.SERVICE, "swarm.task.pid", "swarm.task.ipc"),
     *_make_rows(Place.SERVICE, "swarm.update.check"),
     *_make_rows(Place.SERVICE, "swarm.update.watch", "swarm.backup.paths", level=levels.RELEASE_OBJECTS),
+    *_make_rows(Place.SERVICE, "swarm.task.domainname", level=levels.RELEASE_OBJECTS),
     *_make_rows(Place.SERVICE, "swarm.task.program", "swarm.task.private_files"),
     *_make_rows(Place.SERVICE, "swarm.publish.ipv6"),
     *_ROUTE_OPTIONS,

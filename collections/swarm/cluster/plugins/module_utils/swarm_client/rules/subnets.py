@@ -12,6 +12,9 @@ WIDEST = 8
 
 _IPV6 = 1 << 128  # added to IPv6 addresses, so that both families fit on one line of numbers
 
+FIXED_ADDRESS = "swarm.ipv4_address"
+"""The driver option with which a service gives its only task an address on a network."""
+
 DEFAULT_POOL = ("10.0.0.0/8",)
 DEFAULT_SUBNET_SIZE = 24
 

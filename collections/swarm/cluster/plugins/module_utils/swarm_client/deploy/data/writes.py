@@ -69,12 +69,18 @@ def _format_copy_command(task: Task, file: str) -> str:
     return f"swarm docker cp {shlex.quote(task['ID'] + ':' + file)} ."
 
 
+def _read_container_id(task: Task) -> str:
+    return task["Status"].get("ContainerStatus", {}).get("ContainerID") or task["ID"]
+
+
 def warn_of_lost_writes(services: list[Service], tasks: list[Task]) -> Iterator[str]:
     """Warn about each service with an ended task that wrote to its content, as one that has crashed."""
     for service in services:
         taken_over = [it["Target"] for it in list_mounts(service["Spec"]) if FOLDER in read_mount_labels(it)]
         scratch = ",".join([service["Spec"]["Labels"].get(SCRATCH, ""), *taken_over])
         ended = [it for it in tasks if it["ServiceID"] == service["ID"] and it["Status"]["State"] != "running"]
+        last = {_read_container_id(it): it["ID"] for it in sorted(tasks, key=lambda it: it["CreatedAt"])}
+        ended = [it for it in ended if last[_read_container_id(it)] == it["ID"]]  # else a later task has the files
         for task in sorted(ended, key=lambda it: -it["Version"]["Index"]):
             written = task["Status"].get("Written", [])
             if files := [path for path in written if not is_in_scratch({SCRATCH: scratch}, path)]:

@@ -123,8 +123,8 @@ def describe_move(project: Project) -> Finding:
     fact = f"Compose has the project {project.name} on {project.hostname}: {', '.join(names) or 'no containers'}"
     data = f", with data in {', '.join(dict.fromkeys(mounts))}" if mounts else ""
     effect = (
-        "A move stops these containers, and starts the stack with the data of their mounts. It then removes them, "
-        "with their logs and all files outside of their mounts."
+        "A move stops these containers, and starts the stack with their data. If the stack answers as they did, it "
+        "then removes them, with their logs."
     )
     return Finding(MOVE, project.name, fact + data, effect)
 

@@ -4,13 +4,19 @@ from __future__ import annotations
 
 import posixpath
 import stat
+from collections.abc import Iterator
 
 from ...api.answers import Json
 from ...api.parts import container_of
+from ...api.schema import ServiceSpec
 from ...resources.patch import read
 from ...resources.service_values import mode_of
+from ...rules.findings import Finding
+from ...rules.words import join_names
 from ..changes import Plan
+from ..data.storage import ON_HOST, read_fixed_host
 from ..state import FileOwner
+from .checks import LEFT
 from .mounts import find_slot, find_successors
 from .project import Container, Project
 
@@ -22,6 +28,23 @@ def collect_private_files(project: Project) -> dict[str, dict[str, FileOwner]]:
         private = {path: owner for path, owner in container.permissions.items() if not owner[2] & stat.S_IROTH}
         found.setdefault(container.service, {}).update(private)
     return found
+
+
+def place_beside_files(
+    container: Container, paths: list[str], spec: ServiceSpec, project: Project
+) -> Iterator[Finding]:
+    """Keep the planned service on the host that can give it the container's own files, and say what becomes of them."""
+    service, host = container.service, read_fixed_host(spec)
+    fact = f"{container.name} has {join_names(paths)} outside its mounts"
+    if host not in ("", project.hostname) or mode_of(spec) != "replicated":
+        remedy = "Save the data with `docker cp`, and mount a volume for it."
+        yield Finding(LEFT, f"{service}:{paths[0]}", f"{fact}, which the tasks of {service} would not get", remedy)
+        return
+    if not host:
+        placement = spec["TaskTemplate"].setdefault("Placement", {})
+        placement["Constraints"] = [*(placement.get("Constraints") or ()), ON_HOST + project.hostname]
+    remedy = "Its task gets a copy. As under Compose, the next change of the service drops it, so mount a volume there."
+    yield Finding(LEFT, f"{service}:{paths[0]}", fact, remedy).to_warning()
 
 
 def list_host_names(project: Project, plan: Plan) -> list[Json]:

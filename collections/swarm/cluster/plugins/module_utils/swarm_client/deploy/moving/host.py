@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import http.client
 from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
@@ -12,7 +11,7 @@ from typing import Any
 
 from ...api.answers import Json
 from ...api.client import Client
-from ...api.errors import ApiError, parse_refusal
+from ...api.errors import ApiError
 from ...api.polling import PATIENCE, poll, poll_until
 from ...resources.patch import read
 from ..image.images import query_each
@@ -21,31 +20,6 @@ from .project import PROJECT, Container, Files, Project, group_by_start
 from .record import Record
 
 SILENCE = 24 * 3600.0  # seconds; a host sends nothing while it stops a container or copies a folder
-
-
-class NodeClient(Client):
-    """A client of any node's agent, through the manager's."""
-
-    def __init__(self, manager: Client, node: str, hostname: str) -> None:
-        super().__init__(timeout=manager.timeout, name=hostname)
-        self._manager, self._node = manager, node
-
-    def open(self) -> http.client.HTTPConnection:
-        """Return a new connection."""
-        connection = self._manager.with_timeout(self.timeout).open()
-        connect_manager = connection.connect
-
-        def connect_node() -> None:
-            connect_manager()
-            call = f"POST /swarm-agent/v1/nodes/{self._node}/socket"
-            connection.sock.sendall(f"{call} HTTP/1.1\r\nHost: agent\r\n\r\n".encode())
-            with http.client.HTTPResponse(connection.sock) as response:
-                response.begin()
-                if response.status != 101:  # a 404 must not pass for the node's answer
-                    raise OSError(parse_refusal(call, response.status, response.read()).reason)
-
-        connection.connect = connect_node  # type: ignore[method-assign]
-        return connection
 
 
 class ComposeHost:
@@ -99,6 +73,19 @@ class ComposeHost:
     def note_host_names(self, names: list[Json]) -> None:
         """Let the tasks keep their containers' host names."""
         self._client.post("/swarm-agent/v1/host-names", names)
+
+    def list_ports(self, container: Container) -> list[int]:
+        """Return the TCP ports on which a container listens for others."""
+        return list(self._client.get(f"/swarm-agent/v1/containers/{container.id}/ports"))
+
+    def find_own_data(self, container: Container, scratch: str) -> list[str]:
+        """Return some paths if a container has a database file or much data outside its mounts and this scratch."""
+        return list(self._patient.get(f"/swarm-agent/v1/containers/{container.id}/own-data", scratch=scratch))
+
+    def note_successor(self, container: Container, slot: int) -> None:
+        """Let the slot's first task begin with the container's own files."""
+        service = f"{self._empty.name}_{container.service}"
+        self._client.post(f"/swarm-agent/v1/containers/{container.id}/successor", service=service, slot=slot)
 
     def stop_containers(self, project: Project) -> None:
         """Stop the containers for good, dependents first. The engine knows their signals and grace periods."""

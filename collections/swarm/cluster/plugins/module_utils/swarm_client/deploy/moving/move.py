@@ -1,8 +1,8 @@
 """The steps by which a stack's first deployment replaces the Compose project of the same name.
 
-1. Note the containers in the record, turn off their restart policies, and stop them.
+1. Note the containers and what their ports answer in the record, turn off their restart policies, and stop them.
 2. Copy their data into volumes, and mark the record as copied.
-3. Start the stack. If that fails, undo.py runs the containers again.
+3. Start the stack, and ask its ports (proof.py). If either fails, undo.py runs the containers again.
 4. Remove the containers, so that Compose cannot start them. Their folders and volumes stay.
 
 No task exists before the mark, so a retry copies everything again. After the mark it copies nothing.
@@ -12,21 +12,24 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Iterator
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
 from ...api.client import Client
 from ...api.errors import ClientError
 from ...api.polling import Tell
 from ...resources import image_copies, volume_changes
+from ...rules.findings import Consent
 from ..changes import Plan
 from ..desired import Desired, Options
 from ..image.images import collect_images, query_each
 from ..state import State
+from .answers import Question, list_questions
 from .heritage import list_host_names
 from .host import ComposeHost
 from .lock import Lock
-from .mounts import DataPlan
+from .mounts import DataPlan, find_slot
 from .project import Project
+from .proof import record_answers, require_answers
 from .record import Record, RecordStore
 from .states import warn_of_kills
 from .undo import undo_move
@@ -43,22 +46,28 @@ class Move:
     project: Project
     record: Record
     data: DataPlan
+    own_data: dict[str, list[str]] = field(default_factory=dict)  # by container id: some paths outside its mounts
 
     def __post_init__(self) -> None:
         self._records = RecordStore(self.client, self.desired.name)
 
     @contextlib.contextmanager
     def replace_containers(
-        self, state: State, plan: Plan, lock: Lock, tell: Tell, warnings: list[str]
+        self, state: State, plan: Plan, lock: Lock, consent: Consent, tell: Tell, warnings: list[str]
     ) -> Iterator[None]:
         """Hand the project's data to the stack, which the block starts."""
         is_resumed = self.record.is_copied
         try:
             if not is_resumed:
                 self._send_images(state, plan)
+                self._note_answers(state, plan)
                 self._note_intent(state, plan, lock)
                 self._stop_and_copy(plan, lock, tell, warnings)
+            expected = self._choose_answers(consent)
             yield
+            if expected:
+                tell("Checking that the stack answers as Compose did.")
+                require_answers(self.client, self.project, expected, self.options.timeout, tell)
         except ClientError as error:
             if is_resumed:  # the stack may have run for days
                 result = ["Compose stays stopped, because the stack's data may be newer. Deploy again, or go back."]
@@ -78,6 +87,23 @@ class Move:
         for image in sorted(images) if self.project.node != state.manager else ():
             with contextlib.suppress(ClientError):
                 list(image_copies.push_image(self.client, image, "", [self.project.node], self.options.timeout))
+
+    def _note_answers(self, state: State, plan: Plan) -> None:
+        """Add to the answers of an earlier attempt, which may have stopped some containers."""
+        ports = {it.id: self.host.list_ports(it) for it in self.project.containers if it.works}
+        address = next(it["Status"]["Addr"] for it in state.nodes if it["ID"] == self.project.node)
+        questions = list_questions(self.project, ports, address, self.desired, plan)
+        answers = self._read_answers() | record_answers(self.client, self.project, questions)
+        self.record = replace(self.record, answers=[[*question, result] for question, result in answers.items()])
+
+    def _read_answers(self) -> dict[Question, int]:
+        return {Question(*question): result for *question, result in self.record.answers}
+
+    def _choose_answers(self, consent: Consent) -> dict[Question, int]:
+        """Return the answers that the user does not do without."""
+        answers = self._read_answers()
+        consent.apply(it.finding for it in answers if consent.covers(it.finding))
+        return {question: result for question, result in answers.items() if not consent.covers(question.finding)}
 
     def _note_intent(self, state: State, plan: Plan, lock: Lock) -> None:
         created = self.data.copies.keys() - state.managed_names - self.project.host_volumes
@@ -99,6 +125,8 @@ class Move:
         self.host.remove_networks(self.record)
         tell("Handing its data to the stack.")
         query_each(lambda it: self._fill_volume(it, lock), {*self.data.copies, *(self.data.in_place & plan.volumes)})
+        for container in (it for it in self.project.containers if it.id in self.own_data):
+            self.host.note_successor(container, find_slot(container, self.project))
         self.host.note_host_names(list_host_names(self.project, plan))
         if restarted := stopped.list_restarted(self._read_stopped_project()):
             raise ClientError(f"another program has started {', '.join(restarted)} during the move")

@@ -8,9 +8,12 @@ from ipaddress import ip_network
 from ...api.answers import Json
 from ...api.client import Client
 from ...api.errors import ClientError
+from ...api.node_client import NodeClient
+from ...api.parts import labels_of
 from ...api.reading import Access
 from ...resources.patch import read
 from ...resources.survey import HostSurvey
+from ...rules.folders import SCRATCH
 from ..changes import Plan
 from ..data import merges
 from ..data.anonymous_volumes import is_anonymous
@@ -18,8 +21,8 @@ from ..desired import Desired, Options
 from ..plan.planning import make_plan
 from ..reading import locate_volumes
 from ..state import State, VolumeFiles
-from . import checks, heritage
-from .host import ComposeHost, NodeClient
+from . import checks, heritage, sidecars
+from .host import ComposeHost
 from .mounts import DataPlan, list_sent_files, plan_data
 from .move import Move
 from .project import PROJECT, Project
@@ -102,6 +105,7 @@ def _plan_rest(move: Move, state: State) -> tuple[State, Plan, Move]:
     project = move.host.add_files(move.project, list_sent_files(move.desired))
     state = replace(state, moved_files=heritage.collect_private_files(project))
     plan = make_plan(move.desired, state, move.options)
+    move = _plan_own_data(move, plan)
     plan.findings.append(checks.describe_move(move.project))
     plan.notes.append("Compose is stopped and the stack has its data, so nothing is copied again.")
     return state, plan, move
@@ -117,11 +121,24 @@ def _plan_whole(move: Move, state: State) -> tuple[State, Plan, Move]:
     state = replace(state, compose_subnets=list_subnets(project, move.record))
     state = replace(state, moved_files=heritage.collect_private_files(project))
     plan = make_plan(desired, state, move.options)
-    plan.findings += checks.check_move(desired, state, plan, project, data, move.record)
+    move = _plan_own_data(move, plan)
+    found = checks.check_move(desired, state, plan, project, data, move.record)
+    plan.findings += (it for it in found if not sidecars.follows_advice(it, project, desired, plan))
     plan.findings += checks.compare_compose_files(project, move.options.origin.files)
     plan.findings += checks.check_room(project, _measure_copies(move))
     plan.notes += checks.describe_data(data)
     return state, plan, move
+
+
+def _plan_own_data(move: Move, plan: Plan) -> Move:
+    """Find the containers with data outside their mounts. Their tasks start on the same host, with a copy of it."""
+    own_data = {}
+    for container in (it for it in move.project.containers if it.service in plan.services):
+        spec = plan.services[container.service].spec
+        if paths := move.host.find_own_data(container, labels_of(spec).get(SCRATCH, "")):
+            own_data[container.id] = paths
+            plan.findings += heritage.place_beside_files(container, paths, spec, move.project)
+    return replace(move, own_data=own_data)
 
 
 def list_subnets(project: Project, record: Record) -> tuple[str, ...]:

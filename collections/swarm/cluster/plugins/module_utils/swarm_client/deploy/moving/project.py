@@ -78,6 +78,12 @@ class Container:
         return dict(read(self.inspected, "NetworkSettings.Networks") or {})
 
     @property
+    def namespace_owner(self) -> str:
+        """Return the id of the container whose network it shares, as with `network_mode: service:`; otherwise ""."""
+        kind, _colon, owner = str(read(self.inspected, "HostConfig.NetworkMode") or "").partition(":")
+        return owner if kind == "container" else ""
+
+    @property
     def needs(self) -> dict[str, str]:
         """Return the condition for each service that it depends on."""
         entries = [entry.split(":") for entry in self.read_label("depends_on").split(",") if entry]

@@ -8,6 +8,7 @@ from __future__ import annotations
 import base64
 import json
 from dataclasses import asdict, dataclass, field, replace
+from typing import Any
 
 from ...api.answers import Json
 from ...api.client import Client, by_name
@@ -31,6 +32,7 @@ class Record:
     networks: dict[str, Json] = field(default_factory=dict)  # by name: how to create it again
     disposable: list[str] = field(default_factory=list)  # the move's own volumes that have nothing but a copy
     adopted: list[str] = field(default_factory=list)  # Compose's volumes that the move makes managed
+    answers: list[list[Any]] = field(default_factory=list)  # each `Question` with its result under Compose
 
     def list_restarted(self, project: Project) -> list[str]:
         """Return the containers that have started since they were noted."""

@@ -44,7 +44,8 @@ class MovingRelease(Release):
     @contextlib.contextmanager
     def hand_over(self, deployment: Deployment, lock: Lock) -> Iterator[Release]:
         """Stop Compose, copy its data, and yield a new release for the filled volumes."""
-        with self.move.replace_containers(self.state, self.plan, lock, deployment.tell, deployment.outcome.warnings):
+        tell, warnings = deployment.tell, deployment.outcome.warnings
+        with self.move.replace_containers(self.state, self.plan, lock, deployment.consent, tell, warnings):
             release = plan_release(deployment)
             if not (isinstance(release, MovingRelease) and release.move.record.is_copied):
                 raise ClientError("another program has started the Compose project during the move")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import base64
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
+from ipaddress import ip_address, ip_network
 from typing import cast
 
 from ...api.answers import Json
@@ -83,7 +84,11 @@ def _plan_network(entry: Json, place: str, stack_file: bool, state: State, plan:
     params = {field.name: entry.get(field.name, unset.get(field.name)) for field in networks.FIELDS}
     if found is None:
         new = networks.network_plan(params, {})
-        plan.changes.append(CreateNetwork(name, networks.create_request(name, new.wanted), new.after, place))
+        request = networks.create_request(name, new.wanted)
+        for pool in request.get("IPAM", {}).get("Config", ()):  # before a host or a service gets one of them
+            if reserved := [it for it in entry.get("reserved", ()) if _is_in_subnet(it, pool.get("Subnet", ""))]:
+                pool["AuxiliaryAddresses"] = {address: address for address in reserved}
+        plan.changes.append(CreateNetwork(name, request, new.after, place))
         return
     # Projects may share a network. It keeps the label of the one that created it.
     present = found if stack_file else {**found, "Labels": {**labels_of(found), NAMESPACE: state.stack}}
@@ -96,6 +101,13 @@ def _plan_network(entry: Json, place: str, stack_file: bool, state: State, plan:
         plan.findings.append(Finding(INVALID, name, text))
     elif differing:
         plan.warn(NOT_APPLIED, name, text)
+
+
+def _is_in_subnet(address: str, subnet: str) -> bool:
+    try:
+        return ip_address(address) in ip_network(subnet, strict=False)
+    except ValueError:  # the cluster's check names it
+        return False
 
 
 def _check_volume_settings(short: str, mount: Json, desired: Desired, state: State) -> Iterator[Finding]:

@@ -15,7 +15,9 @@ from ..progress import CRON_LABEL
 
 NEW_BUILD = " (new build)"
 """Follows the name of an image that is not built yet."""
-_TASK_LABEL = re.compile(r"swarm\.(task\.(devices|privileged|pid|ipc|shm_size|runtime|gpus|socket|links)|publish\..+)")
+_TASK_LABEL = re.compile(
+    r"swarm\.(task\.(devices|privileged|pid|ipc|shm_size|runtime|gpus|socket|links|domainname)|publish\..+)"
+)
 _LISTENER_LABEL = re.compile(r"swarm\.http\.(routes\.[^.]+\.)?(port|protocol)")
 
 

@@ -174,7 +174,7 @@ def test_a_path_on_a_disk_that_is_not_mounted_is_not_backed_up(lab, shop):
 
 def test_a_restore_brings_back_a_deleted_folder_and_file(lab, shop):
     shop.type("swarm backup create")
-    lab.host("host3").exec("mv /home/thumbs /home/index /tmp")
+    lab.host("host3").exec("mkdir /home/trash && mv /home/thumbs /home/index /home/trash")
     shop.type("swarm backup restore --yes")
     require_files(lab, shop)
 

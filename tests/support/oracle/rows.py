@@ -8,17 +8,14 @@ import re
 
 ALWAYS, ANY = r"\w+", r"\w+"
 AGAIN = "(crash|restart|reboot|move)"
-WITHOUT_DATA = "(web|pair|patient|inner|edge|built|included)"
 SENT = r"(/probe\.py|/private/\w+|/run/secrets/\w+|/settings)"
 IN_CONTAINER = "(/token|/token_config|/greeting)"
 
 PATTERNS = {
-    "new-container": [f"{AGAIN} (web|db): keeps /tmp: True -> False"],
-    "host-name": [f"{AGAIN} {WITHOUT_DATA}: keeps its host name: True -> False"],
     "kept-host-name": [f"{ALWAYS} (db|slow): host name is the container's id: True -> False"],
     "no-restart": ["(crash|sicken|reboot) unset: (containers|starts): 0 -> 1"],
     "restart-delay": ["crash retry: returns at once: True -> False"],
-    "unhealthy": ["sicken patient: (signals: None -> SIGTERM|starts: 0 -> 1|keeps its host name: True -> False)"],
+    "unhealthy": ["sicken patient: (signals: None -> SIGTERM|starts: 0 -> 1)"],
     "early-check": [f"({ALWAYS} web|{AGAIN} db): first check: after the interval -> early"],
     "start-order": [f"{AGAIN} web: waits for db: False -> True"],
     "job-restart": ["restart migrate: starts: 1 -> 0"],
@@ -30,19 +27,14 @@ PATTERNS = {
     "peer-address": [
         rf"{ALWAYS} (?P<client>web|db|inner): address that (web|db|edge) sees: (?P=client) -> (gateway|another)",
         rf"{ALWAYS} (web|db|inner): name that (web|db|edge) sees: \S+ -> unknown",
-    ],
-    "container-names": [
-        f"{ALWAYS} web: address of oracle-db-1: db -> unknown",
         rf"{ALWAYS} (?P<own>\w+): name (of its own address|that patient sees): \S+ -> "
         r"oracle_(?P=own)\.1\.TASK\.oracle_\w+",
     ],
     "container-name": ["start web: gets a signal for its container_name: 1 -> 0"],
-    "domain-name": [rf"{ALWAYS} limited: domain name: example\.test -> \(none\)"],
     "subnet": [f"{ALWAYS} {ANY}: network pool: a /16 in 172.x -> a /24 in 10.x"],
-    "moved-subnet": ["move edge: network range: 192.168.77.64/28 of 192.168.77.0/24 -> 192.168.78.64/28 of .*"],
     "gateway": [f"{ALWAYS} edge: network gateway: 192.168.77.254 -> gateway"],
     "mtu": [f"{ALWAYS} {ANY}: network mtu: 1500 -> 1450"],
-    "ingress": [f"{ALWAYS} (web|slow): network interfaces: 1 -> 2"],
+    "ingress": [f"{ALWAYS} built: network interfaces: 1 -> 2"],
     "resolver": [f"{ALWAYS} limited: resolver nameserver: 127.0.0.11 -> gateway"],
     "ipv6-only": [
         f"{ALWAYS} outside: port 8082/tcp at (127.0.0.1: closed -> open|198.51.100.1: closed -> 198.51.100.2)"
@@ -55,10 +47,6 @@ PATTERNS = {
         f"{ALWAYS} (web|db): mode of (/conf/public|/settings|/site/index.html): -rw-r--r-- -> -r--r--r--",
     ],
     "private-owner": ["(start|crash|sicken|restart|reboot) slow: owner of /private/root: 0:0 -> 65534:65534"],
-    "sent-folder": [
-        f"{ALWAYS} (web|db): mount (/site|/conf): ro -> rw nosuid nodev noexec tmpfs",
-        f"{ALWAYS} (web|db): mount (/site/index.html|/conf/public): None -> ro tmpfs",
-    ],
     "data-folder": [f"{ALWAYS} db: mount /data: rw -> rw master"],
     "stated-owner": [
         f"{ALWAYS} db: mode of /run/secrets/renamed: -rw-r--r-- -> -r--r-----",

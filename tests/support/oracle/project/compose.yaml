@@ -203,6 +203,7 @@ services:
       no_cache_filter: [wanted]
       secrets:
         - {source: public, target: renamed}
+    ports: ["443:7000"]
     environment: {PROBE: built, PROBE_FILES: /seen}
 
 networks:

@@ -13,6 +13,7 @@ services:
     ports: ["18389:389"]
     volumes: [directory:/var/lib/ldap, ./ldap:/settings:ro]
     networks: [default, dns]
+    depends_on: [unbound]  # or Compose gives away the fixed address
   unbound:
     <<: *program
     command: unbound -d -c /unbound.conf
@@ -23,6 +24,7 @@ services:
     command: dnsmasq --keep-in-foreground --user=root --group=root --no-resolv --cache-size=0 --pid-file= --server=172.29.20.2
     ports: ["18053:53/udp"]
     networks: [dns]
+    depends_on: [unbound]
   exporter:
     <<: *program
     command: prometheus-node-exporter --path.rootfs=/host --collector.disable-defaults --collector.filesystem

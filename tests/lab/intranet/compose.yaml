@@ -1,6 +1,7 @@
 # Each service relies on something that Compose does: tests/lab/test_moved_intranet.py says what.
 x-program: &program
   image: intranet:1
+  pull_policy: never
   restart: always
   init: true
   deploy: {restart_policy: {delay: 1s}, update_config: {monitor: 1s}}
@@ -13,18 +14,17 @@ services:
     ports: ["18389:389"]
     volumes: [directory:/var/lib/ldap, ./ldap:/settings:ro]
     networks: [default, dns]
-    depends_on: [unbound]  # or Compose gives away the fixed address
+    depends_on: [dnsmasq]  # or Compose gives away its fixed address
   unbound:
     <<: *program
     command: unbound -d -c /unbound.conf
     volumes: [./unbound.conf:/unbound.conf:ro]
-    networks: {dns: {ipv4_address: 172.29.20.2}}
+    networks: {dns: {ipv4_address: 172.29.20.53}}
   dnsmasq:
     <<: *program
-    command: dnsmasq --keep-in-foreground --user=root --group=root --no-resolv --cache-size=0 --pid-file= --server=172.29.20.2
+    command: dnsmasq --keep-in-foreground --user=root --group=root --no-resolv --cache-size=0 --pid-file= --server=172.29.20.53
     ports: ["18053:53/udp"]
-    networks: [dns]
-    depends_on: [unbound]
+    networks: {dns: {ipv4_address: 172.29.20.2}}
   exporter:
     <<: *program
     command: prometheus-node-exporter --path.rootfs=/host --collector.disable-defaults --collector.filesystem
@@ -39,6 +39,7 @@ services:
     command: [sh, -c, "mkdir -p /srv/app; sqlite3 /srv/app/store 'create table if not exists notes (text)'; echo started; exec httpd -f"]
   dump:
     image: intranet:1
+    pull_policy: never
     profiles: [tools]
     entrypoint: [sh, -c, "cat /run/secrets/ticket; ldapsearch -x -LLL -H ldap://ldap -b dc=example,dc=test dn"]
     secrets: [ticket]

@@ -99,7 +99,9 @@ def intranet(lab, tmp_path_factory):
 def test_a_move_that_loses_an_answer_goes_back_to_compose(intranet):
     whole = (intranet.folder / "compose.yaml").read_text()
     intranet.write("compose.yaml", whole.replace("{dns: {ipv4_address: 172.29.20.53}}", "[dns]"))
-    intranet.write("unbound.conf", (intranet.folder / "unbound.conf").read_text().replace("172.29.20.53\n", "0.0.0.0\n"))
+    intranet.write(
+        "unbound.conf", (intranet.folder / "unbound.conf").read_text().replace("172.29.20.53\n", "0.0.0.0\n")
+    )
     said = intranet.type(f"{MOVE} --allow move-file:unbound:/unbound.conf --timeout 60 2>&1", code=1)
     assert ":18053/udp of dnsmasq answered the server under Compose, and now does not answer" in said
     assert "--allow move-answer:dnsmasq:18053" in said and "The Compose project runs as before." in said

@@ -172,6 +172,15 @@ def test_a_path_on_a_disk_that_is_not_mounted_is_not_backed_up(lab, shop):
         host.exec("sed -i '$d' /etc/fstab")
 
 
+def test_a_database_without_its_journal_is_not_backed_up(lab, shop):
+    host = lab.host("host3")
+    host.exec(r"head -c 16 /home/index > /home/start; printf 'SQLite format 3\0' 1<> /home/index")
+    try:
+        assert "/home/index is a database whose journal" in shop.type("swarm backup create 2>&1 || true")
+    finally:
+        host.exec("cat /home/start 1<> /home/index")
+
+
 def test_a_restore_brings_back_a_deleted_folder_and_file(lab, shop):
     shop.type("swarm backup create")
     lab.host("host3").exec("mkdir /home/trash && mv /home/thumbs /home/index /home/trash")

@@ -11,6 +11,7 @@ from tests.sim.users.project import Flaw, Project
 from tests.sim.users.search import Sequence, check, run_sequence
 from tests.sim.users.steps import Step, step
 from tests.sim.users.updates import Install, Publish, ReturnWithData, SetDefaultBackups, Update
+from tests.sim.users.wire import Fault, Strike
 
 WIKI = Project(database=True, managers=True)
 INSTALLED = SetDefaultBackups(), Install(has_files=True)
@@ -30,9 +31,19 @@ def test_a_restore_takes_both_volumes_back():
     assert "These services stop until the data is back: db, web." in restore.text
 
 
+def test_a_restore_whose_client_was_killed_does_not_stand_for_a_later_one():
+    killed = RestoreBackup(fault=Fault(Strike.KILL, 1, follows=True))
+    assert "Following" not in check(WIKI, *INSTALLED, BackUp(), killed, RestoreBackup())[-1].text
+
+
 def test_the_schedule_saves_the_project_at_one_instant():
     steps = SetDefaultBackups(), Install(has_files=True, schedule=EVERY_TWO_MINUTES), AwaitSchedule(), RestoreBackup()
     assert "(scheduled)" in check(WIKI, *steps)[-1].text
+
+
+def test_a_restore_while_backups_are_off_does_not_call_its_data_missing():
+    *_, restore = check(WIKI, *INSTALLED, BackUp(), Type(line="backup off"), Type(line="backup restore --dry-run"))
+    assert "go back to backup" in restore.text and "lacks" not in restore.text
 
 
 def test_the_search_notices_hosts_that_do_not_wait_for_each_other(monkeypatch):
@@ -61,6 +72,7 @@ def test_a_rollback_takes_the_backup_before_the_release_that_it_undoes():
     *earlier, rollback = check(WIKI, SetDefaultBackups(), Install(), *failed, *converted, ReturnWithData())
     made = [it.text.partition("Made backup ")[2][:8] for it in earlier if "Made backup" in it.text]
     assert rollback.code == 0 and f"go back to backup {made[1]}" in rollback.text
+    assert "is not undone" not in rollback.text
     assert f"{made[0]}` goes back to before that" in rollback.text
 
 

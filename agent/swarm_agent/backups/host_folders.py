@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import json
 import os
+import re
 import shutil
 from collections.abc import Callable
 from pathlib import Path
@@ -26,6 +27,7 @@ from .restic import DATA
 _IS_ASIDE = "set-aside"  # in the job's folder
 _MIRROR = rsync.Run((*rsync.TREE.options, "--ignore-times", "--force"))
 _OVERWRITE = rsync.Run(("--inplace", "--ignore-times"))
+_JOURNALLED = re.compile(rb"SQLite format 3\0|.{8}DUCK", re.DOTALL)  # how the files of SQLite and DuckDB begin
 WRITERS_WITHIN = 600.0  # seconds for a scheduled job's container to end
 
 
@@ -84,7 +86,19 @@ async def locate(engine: EngineHttp, folder: HostFolder, home: Path) -> Path:
     path = await _find_data(engine, folder, home)
     if not await asyncio.to_thread(path.exists):
         raise BackupError(f"{folder.path or path} is gone; mount its disk, create it, or run swarm backup restore")
+    if await asyncio.to_thread(_has_journal_beside, path):
+        raise BackupError(
+            f"{folder.path} is a database whose journal stays in the container, so its backup would be empty or "
+            "damaged; mount and back up its folder instead"
+        )
     return path
+
+
+def _has_journal_beside(path: Path) -> bool:
+    if not path.is_file():
+        return False
+    with path.open("rb") as file:
+        return bool(_JOURNALLED.match(file.read(16)))
 
 
 async def require_same_folder(engine: EngineHttp, folder: HostFolder, path: Path) -> None:
@@ -97,8 +111,8 @@ async def require_same_folder(engine: EngineHttp, folder: HostFolder, path: Path
             differs = [await asyncio.to_thread(_is_other_folder, root, Path(target), path) for target in targets]
             if writer.running and any(differs):
                 raise BackupError(
-                    f"container {id_[:12]} writes to another folder or file than the host now has at {folder.path}; "
-                    "save its files with docker cp, and restart it"
+                    f"{container['Name'].removeprefix('/')} writes to another folder or file than the host now has at "
+                    f"{folder.path}; save what it has written with swarm cp, and run swarm restart"
                 )
 
 

@@ -37,9 +37,7 @@ def add_commands(actions: Commands) -> None:
     add_allow(restoring)
     add_timeout(restoring)
     add_format(restoring)
-    restoring.set_defaults(
-        interrupted="A restore that has begun continues in the cluster; repeat the command to follow it."
-    )
+    restoring.set_defaults(interrupted="A restore that has begun continues in the cluster; see `swarm status`.")
     for parser in (creating, listing, restoring):
         add_shared(parser, PROJECT)
 
@@ -67,16 +65,18 @@ def list_backups(session: Session, output: Output, form: str) -> None:
         output.json(found["Backups"][::-1])
     elif found["Backups"]:
         titles = ("ID", "TIME", "AGE", "WHY", "DEPLOYMENT", "SIZE", "RESTORE TEST", "NOTE")
-        output.table(titles, [_make_row(backup) for backup in reversed(found["Backups"])])
+        output.table(titles, [_make_row(backup, found) for backup in reversed(found["Backups"])])
     else:
         output.aside(f"There is no backup of the whole {stack}. `swarm backup create` makes one.")
     problems = [f"volume {volume['Name']}: {volume['Problem']}" for volume in found["Volumes"] if volume["Problem"]]
     output.warn([*problems, *_describe_gaps(found)])
 
 
-def _make_row(backup: ProjectBackup) -> tuple[object, ...]:
+def _make_row(backup: ProjectBackup, found: ProjectBackups) -> tuple[object, ...]:
     dumps = [name for name, snapshot in backup["Volumes"].items() if snapshot["Dump"]]
     notes = ["restored" if backup["IsRestored"] else "", f"only a dump of {', '.join(dumps)}" if dumps else ""]
+    if lacking := project_backups.list_lacking(found, backup):
+        notes.append(f"lacks {', '.join(volume['Name'] for volume in lacking)}")
     return (
         shorten_id(backup),
         format_local_time(backup["Time"]),

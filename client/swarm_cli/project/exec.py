@@ -14,7 +14,7 @@ from swarm_cli.session import Session
 from swarm_client.api.answers import Json
 from swarm_client.api.client import Client
 from swarm_client.api.errors import ClientError
-from swarm_client.api.polling import poll_until
+from swarm_client.api.polling import poll_until, retry_request
 from swarm_client.api.schema import Service, Task
 from swarm_client.resources.backup_jobs import Jobs
 from swarm_client.transport.streams import open_stream
@@ -23,6 +23,7 @@ from . import attach
 from .stack import Stack
 
 GRACE = 5.0  # seconds for an interrupted command to end, and for the engine to learn an exit code
+PAUSE = 30.0  # seconds to wait for a container that a backup has paused
 
 
 def add_commands(commands: Commands) -> None:
@@ -52,7 +53,8 @@ def execute(session: Session, options: argparse.Namespace, output: Output) -> in
         return _run_on_backup(stack, service, request, options, output)
     task = stack.running_task(service, options.index)
     output.aside(f"In {stack.label(service, task)} on {stack.host(task)}, {stack}")
-    id_ = client.post(f"/containers/{task['ID']}/exec", request)["Id"]
+    create = partial(client.post, f"/containers/{task['ID']}/exec", request)
+    id_ = retry_request(create, lambda error: "is paused" in error.reason, PAUSE)["Id"]
     if options.detach:
         client.post(f"/exec/{id_}/start", {"Detach": True})
         return 0

@@ -4,6 +4,7 @@ import asyncio
 
 from swarm_agent.manager.backups import projects
 from swarm_agent.manager.backups.cluster_state import list_coverages
+from swarm_agent.model.stack.releases import Release
 
 from .backup_jobs import FILES
 from .project import STACK, VOLUME
@@ -56,10 +57,11 @@ class RestoreBackup(Command):
         chosen, present = found[-1], set(cluster.ledger.entries[FILES])
         line = f"backup restore {chosen[VOLUME].job[:8]} --yes --timeout {TIMEOUT}"
         _data, schema, _format, files = cluster.saved[chosen[FILES].id]
+        may_follow = bool(cluster.view.find(Release, open=STACK))
         act = await user.act(user.terminal.type(line, self.fault, as_admin=True), may_wait=True)
         had_run = act.before.runs(act.before.declared) and "/" in act.before.pages
         is_kept = present <= cluster.ledger.entries[FILES]
-        if act.result.code == 0 and "Following the same" not in act.result.text:
+        if act.result.code == 0 and not (may_follow and "Following the same" in act.result.text):
             require(files <= cluster.ledger.entries[FILES], 1, "exit code 0, but files of the backup are missing")
             require((present - files).isdisjoint(cluster.ledger.entries[FILES]), 1, "exit code 0, but later files stay")
         if had_run and schema <= act.before.declared["web"].version.schema:

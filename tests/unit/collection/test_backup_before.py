@@ -20,12 +20,14 @@ from swarm_agent.model.backup.backups import Snapshot
 from swarm_agent.model.objects import Node, NodeStatus, Secret, Service
 from swarm_agent.model.stack.deployments import KEPT
 from swarm_agent.model.volume.volumes import Volume, VolumeState
+from swarm_client.api.errors import ClientError
 from swarm_client.compose.nodes import Findings
 from swarm_client.compose.project import Request, load_project
 from swarm_client.compose.translation import translate_project
 from swarm_client.deploy import reading
 from swarm_client.deploy.data import ways_back
 from swarm_client.deploy.progress import FAILED, READY, Status
+from swarm_client.operations import returning_data
 from swarm_client.resources.origins import Entry
 from swarm_client.rules.backup_failures import describe_failure
 from tests.unit.collection.test_history import shop  # noqa: F401
@@ -158,6 +160,29 @@ async def test_a_migration_needs_no_label_and_other_settings_need_no_backup(shop
     for level in ("info", "debug"):
         write_unlabelled(shop, app={"image": "app:1", "depends_on": ["db"], "environment": {"LOG": level}})
         assert "backup of" not in await shop("deploy --prune")
+
+
+@pytest.mark.parametrize("waits", [True, False])
+async def test_a_stopped_database_is_dumped_if_it_starts_before_the_migration(shop, host, waits):
+    def write_version(number):
+        labels = {"repository": "/mnt/backups", "password": "key", "command": "dump"}
+        db = {"image": "db:1", "volumes": ["a:/data"], "labels": {f"swarm.backup.{k}": v for k, v in labels.items()}}
+        migrate = {"image": f"app:{number}", "restart": "no", "depends_on": ["db"] * waits}
+        shop.write(1, {"db": db, "migrate": migrate})
+
+    write_version(1)
+    await shop("deploy")
+    await shop("stop db")
+    write_version(2)
+    plan = await shop("deploy --dry-run")
+    assert ("+ backup of shop_a (before migrate)" in plan, "No dump of shop_a" in plan) == (waits, not waits)
+
+
+def test_a_backup_without_the_dump_of_a_database_is_not_restored():
+    project = {"Volumes": [{"Name": "shop_db", "IsCovered": True, "IsDump": True}]}
+    backup = {"Volumes": {"shop_files": {"ID": "1" * 64, "Dump": False}}}
+    with pytest.raises(ClientError, match=r"no dump of shop_db.*`swarm volume restore --together shop_files 11111111`"):
+        returning_data.plan_restore(None, None, project, backup)
 
 
 async def test_a_rollback_with_data_refuses_a_backup_that_a_later_version_has_written(shop, host):

@@ -174,8 +174,10 @@ def _find_container(tx: Tx, volume: Volume, use: plans.Coverage | None) -> str:
         if ours and is_live(task) and is_running(task):
             return task.container_id
     lack = f"the backup command of volume {volume.name} needs a running task"
+    if use is None:
+        raise Conflict(f"{lack} whose backups are on", remedy="see swarm backup status")
     for wait in starts.waits(tx, volume, tx.now):
-        if use is not None and wait.service_id == use.service_id:
+        if wait.service_id == use.service_id:
             is_coming = wait.outlook is StartState.STARTING and seconds_between(wait.since, tx.now) < START_WITHIN
             raise (TaskIsStarting if is_coming else Conflict)(f"{lack}, but {wait.reason}")
     raise Conflict(lack)

@@ -192,7 +192,10 @@ class Plan:
         return {it.name: it.service["Spec"] for it in self.changes if isinstance(it, Remove) and it.kind == "service"}
 
 
+MIGRATIONS_STAY = "may have changed in the data is not undone"
+
+
 def describe_migrations(jobs: list[str], services: list[str]) -> str:
     """Say that these services are older than the jobs that have run. Nothing tells whether a job changed a schema."""
-    fact = f"Whatever {join_names(jobs)} may have changed in the data is not undone"
+    fact = f"Whatever {join_names(jobs)} {MIGRATIONS_STAY}"
     return f"{fact}, so the old version of {join_names(services)} runs with it."

@@ -79,8 +79,9 @@ class DataRestore:
             yield "The present data is set aside; `swarm volume inspect` shows where."
         if folders := [f"{it['Source']} on {it['Hostname']}" for it in restored if it["IsFolder"]]:
             yield f"The present files of {', '.join(folders)} are copied to swarm-volumes/replaced-folders."
-        staying = [volume["Name"] for volume in volumes if volume["IsCovered"] and volume not in restored]
-        staying += [data["Source"] for data in self.project["Unprotected"] if data["Source"]]
+        staying = [volume["Name"] for volume in project_backups.list_lacking(self.project, backup)]
+        sources = {"", *(volume["Source"] for volume in restored)}  # they are unprotected while backups are off
+        staying += [data["Source"] for data in self.project["Unprotected"] if data["Source"] not in sources]
         if staying:
             yield f"Warning: the backup lacks {', '.join(dict.fromkeys(staying))}, so that data stays as it is now."
         if backup["Removed"]:
@@ -91,15 +92,25 @@ class DataRestore:
             yield f"These services stop until the data is back: {', '.join(sorted(it.short for it in self.stops))}."
 
 
-def plan_restore(jobs: Jobs, state: State, project: ProjectBackups, backup: ProjectBackup) -> DataRestore:
-    """Let the leader check the restore. Raises ClientError."""
-    if dumps := [name for name, snapshot in backup["Volumes"].items() if snapshot["Dump"]]:
-        ids = {name: snapshot["ID"][:ID] for name, snapshot in backup["Volumes"].items()}
-        commands = [
-            f"`swarm volume {'dump' if name in dumps else 'restore'} {name} {id_}`" for name, id_ in ids.items()
-        ]
-        cause = f"the cluster cannot load the dump of {', '.join(dumps)}, so nothing was changed"
-        raise ClientError(cause, remedy=f"run {', '.join(commands)}, and load the dump with the database's own tool")
+def _refuse_dumps(project: ProjectBackups, backup: ProjectBackup, last_step: str) -> None:
+    """Raise ClientError if a database would keep its present data, while the other volumes go back."""
+    parts = {name: f"{name} {snapshot['ID'][:ID]}" for name, snapshot in backup["Volumes"].items()}
+    dumps = [name for name, snapshot in backup["Volumes"].items() if snapshot["Dump"]]
+    steps = [f"run `swarm volume restore --together {part}`" for name, part in parts.items() if name not in dumps]
+    steps += [f"load the output of `swarm volume dump {parts[name]}` into an empty database" for name in dumps]
+    remedy = ", then ".join(filter(None, [*steps, last_step]))
+    if dumps:
+        raise ClientError(f"the cluster cannot load the dump of {', '.join(dumps)}; nothing was changed", remedy=remedy)
+    if lacking := [it["Name"] for it in project_backups.list_lacking(project, backup) if it["IsDump"]]:
+        cause = f"the backup has no dump of {', '.join(lacking)}, whose data would stay as it is; nothing was changed"
+        raise ClientError(cause, remedy=f"to take only the other volumes back, {remedy}")
+
+
+def plan_restore(
+    jobs: Jobs, state: State, project: ProjectBackups, backup: ProjectBackup, last_step: str = ""
+) -> DataRestore:
+    """Let the leader check the restore. `last_step` ends the advice for a restore by hand. Raises ClientError."""
+    _refuse_dumps(project, backup, last_step)
     client, path = jobs.client, project_backups.make_path(state.stack, "restore")
     plans: list[Started] = polling.retry_request(
         lambda: client.post(path, {"Backup": backup["ID"]}), lambda error: error.transient, client.retry_seconds
@@ -136,7 +147,7 @@ def plan_way_back(jobs: Jobs, state: State, entry: Entry, number: int) -> DataRe
     own = [volume for volume in state.volumes if volume["Name"] in names]
     if is_repeated and backup["IsRestored"] and all(has_restored_data(state.history, [it]) for it in own):
         return None
-    return plan_restore(jobs, state, project, backup)
+    return plan_restore(jobs, state, project, backup, f"run `swarm rollback -p {state.stack} {number}`")
 
 
 def _is_in_parts(backups: Collection[DeploymentBackup]) -> bool:

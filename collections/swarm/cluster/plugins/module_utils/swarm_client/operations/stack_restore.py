@@ -30,7 +30,7 @@ from ..deploy.rollout.following import RESTORE, Follower, Order
 from ..deploy.scaling import read_replicas
 from ..deploy.state import State
 from ..deploy.stopped_specs import without_stop
-from ..resources import history, project_backups, releases
+from ..resources import history, project_backups
 from ..resources.backup_jobs import Jobs
 from ..resources.origins import Entry
 from ..resources.registry_logins import LoginOptions
@@ -56,13 +56,13 @@ class StackRestore:
         self.migrations: list[str] = []  # that the plan runs again
 
     def join_running_release(self) -> bool:
-        """Wait for the stack's turn. Return True if the same restore, whose client has gone, has done the work."""
-        last = releases.list_releases(self._client, self._stack)[-1:]
-        if not (last and last[0]["Digest"] == self._digest and last[0]["Result"] != releases.FAILED):
-            self._follower.await_turn(self._timeout)
+        """Wait for the stack's turn. Return True if the same restore was still running, and has done the work.
+
+        One that has ended does not count, because the services may have written since."""
+        if (same := self._follower.await_turn(self._timeout, self._digest)) is None:
             return False
-        self._follower.tell(f"Following the same restore, which {last[0]['User']} has begun.")
-        releases.acknowledge(self._client, self._follower.follow(last[0], self._read_values()))
+        self._follower.tell(f"Following the same restore, which {same['User']} has begun.")
+        self._follower.follow(same, self._read_values())
         return True
 
     def plan(self) -> list[str]:
@@ -111,11 +111,11 @@ class StackRestore:
 
     def submit(self) -> ReleaseReport:
         """Hand the checked plan to the cluster, and return at once."""
-        return self._follower.submit(replace(self._order, digest=""), self._make_services())[0]
+        return self._follower.submit(self._order, self._make_services())[0]
 
     def run(self) -> None:
         """Hand the checked plan to the cluster, and wait until the services run on the restored data."""
-        releases.acknowledge(self._client, self._follower.carry_out(self._order, self._make_services()))
+        self._follower.carry_out(self._order, self._make_services())
 
 
 def _find_version(entries: list[Entry], entry: Entry) -> Entry:

@@ -28,7 +28,7 @@ from ..api.schema import (
     Service,
     ServiceSpec,
 )
-from ..deploy.changes import NO_IMAGE, NOT_APPLIED, Change, DeclareService, Plan
+from ..deploy.changes import MIGRATIONS_STAY, NO_IMAGE, NOT_APPLIED, Change, DeclareService, Plan
 from ..deploy.checking import ask_cluster, find_contested_names
 from ..deploy.checks import comebacks, databases, hosts_in_use, uploads
 from ..deploy.checks.variables import OLD_VALUE, review_rollback
@@ -201,7 +201,7 @@ class StackRollback:
         if self._restore is None:
             plan.notes.append("The last rollback has already restored these backups.")
         else:
-            plan.notes.remove(NO_DATA_CHANGES)
+            plan.notes[:] = [it for it in plan.notes if it != NO_DATA_CHANGES and MIGRATIONS_STAY not in it]
             plan.notes += self._restore.describe()
             plan.notes += describe_first_attempt(state, self.entry.number)
 

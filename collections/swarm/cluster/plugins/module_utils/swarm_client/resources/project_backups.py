@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from ..api.client import Client, join_path
 from ..api.errors import ClientError
 from ..api.polling import Tell, ignore, read_patiently
-from ..api.schema import ProjectBackup, ProjectBackups, UnprotectedData
+from ..api.schema import ProjectBackup, ProjectBackups, ProjectVolume, UnprotectedData
 from ..rules import backup_choice
 from ..rules.backup_failures import describe_failure
 from ..rules.remedies import advise_verb
@@ -101,6 +101,11 @@ def choose_backup(found: ProjectBackups, term: str, tell: Tell = ignore) -> Proj
 
 def _is_id(term: str, listed: Sequence[_Listed]) -> bool:
     return len(term) >= backup_choice.SHORTEST_ID and any(it.id.startswith(term) for it in listed)
+
+
+def list_lacking(found: ProjectBackups, backup: ProjectBackup) -> list[ProjectVolume]:
+    """Return the volumes that the project's next backup saves, and this one has not."""
+    return [it for it in found["Volumes"] if it["IsCovered"] and it["Name"] not in backup["Volumes"]]
 
 
 def shorten_id(backup: ProjectBackup) -> str:

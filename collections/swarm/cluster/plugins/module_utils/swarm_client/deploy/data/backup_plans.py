@@ -67,6 +67,7 @@ def plan_risk_backup(
     state: State,
     declared: dict[str, DeclareService],
     planned: list[BackUp],
+    needs: Needs,
     options: Options,
     plan: Plan,
 ) -> list[BackUp]:
@@ -81,6 +82,8 @@ def plan_risk_backup(
     names = {name for spec in specs for name in _list_volumes(spec) if methods.get(name)}
     running = {task["ServiceID"] for task in state.running_tasks}
     dumped = {name for it in state.services.values() if it["ID"] in running for name in _list_volumes(it["Spec"])}
+    started = set.intersection(*(set(collect_reachable([it], lambda one: needs.get(one, ()))) for it in due)) - {*due}
+    dumped |= {name for short in started & declared.keys() for name in _list_volumes(declared[short].spec)}
     if idle := sorted(name for name in names - dumped if methods[name] == "dump"):
         plan.notes.append(f"No dump of {', '.join(idle)} is made before {', '.join(due)}: its service does not run.")
     saved = {volume["Name"]: volume for volume in state.saved_data}  # without those that another stack lends

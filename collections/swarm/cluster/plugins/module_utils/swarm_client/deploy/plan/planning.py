@@ -88,7 +88,7 @@ def _plan_project(desired: Desired, state: State, options: Options) -> Plan:
             declared[short] = change
     needs = merges.add_donor_waits(desired, state)
     backups, needs = backup_plans.plan_backups(desired, state, declared, needs, plan)
-    backups += backup_plans.plan_risk_backup(desired, state, declared, backups, options, plan)
+    backups += backup_plans.plan_risk_backup(desired, state, declared, backups, needs, options, plan)
     plan.needs = order_services(needs, declared)
     last_steps.order_last_steps(declared, options.wait, plan)
     add_services([declared[short] for short in plan.needs if short in declared], orphans, options, plan)

@@ -16,13 +16,15 @@ Compose 5.5. A test runs one project under both, through a first start, a crash,
 reboot and a [move](../how-to/from-compose.md). It fails for any difference that is not listed here. Another page lists
 the [keys that are refused or ignored](compose-keys.md).
 
-A row with "(plan)" gets a note in the plan that creates an affected service. `make reference` generates this page.
+A row with "(note)" gets a note in the plan that creates an affected service. With "(stops)", that plan needs
+[consent](findings.md) if the project's files show that the service depends on it. `make reference` generates this page.
 """
 COLUMNS = "| Subject | Compose | The cluster | Reason or remedy |\n| --- | --- | --- | --- |\n"
 
 
 def format_row(row: Difference) -> str:
-    return f"| {row.subject}{' (plan)' if row.note else ''} | {row.compose} | {row.cluster} | {row.advice} |\n"
+    mark = " (stops)" if row.stops else " (note)" if row.note else ""
+    return f"| {row.subject}{mark} | {row.compose} | {row.cluster} | {row.advice} |\n"
 
 
 def page() -> str:

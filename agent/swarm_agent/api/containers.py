@@ -4,7 +4,7 @@ GET  containers/ID/ports      the TCP ports on which it listens for other contai
 GET  containers/ID/own-data   some paths, if it has a database file or much data outside its mounts
 POST containers/ID/successor  ?service=&slot=  lets that task's container begin with this one's own files
 POST own-data                 the same paths for each task of a project, by task id; the tasks' statuses get them too
-POST probes                   list[Probe] → the result of each
+POST probes                   list[PortProbe] → the result of each
 """
 
 from __future__ import annotations
@@ -55,12 +55,12 @@ async def report_own_data(context: LocalContext) -> Response:
 
 
 async def run_probes(context: LocalContext) -> Response:
-    engine, asked = _find_worker(context).engine, context.request.json(list[probes.Probe])
+    engine, asked = _find_worker(context).engine, context.request.json(list[probes.PortProbe])
     if len(asked) > MOST_PROBES or not all(0 < probe.port < 1 << 16 and probe.name.isprintable() for probe in asked):
         raise BadRequest(f"a request may have up to {MOST_PROBES} probes, each with a port and a name")
     turns = asyncio.Semaphore(PROBES_AT_ONCE)
 
-    async def run(probe: probes.Probe) -> int:
+    async def run(probe: probes.PortProbe) -> int:
         async with turns:
             if not probe.source:
                 return await probes.probe_published(probe, [probe.name, "127.0.0.1"])

@@ -8,6 +8,7 @@ lowers it. Whatever an older agent would drop or misread is used only from its l
 | 8 | 0.10 | the oldest supported level (`OLDEST`); a stored state below it is migrated |
 | 9 | 0.11 | the login and the recorded isolation of previews; encryption for public hosts; managed volumes by default |
 | | | the labels of reversible updates and of services without `restart`; the end mark of a process's output |
+| | | tasks that keep a container; fixed addresses |
 """
 
 from __future__ import annotations

@@ -41,7 +41,7 @@ _OF_SYSTEM = (
 )  # programs compile their settings there, as Postfix does into aliases.db
 
 
-class _Change(msgspec.Struct, frozen=True, rename="pascal"):
+class _FileChange(msgspec.Struct, frozen=True, rename="pascal"):
     path: str
     kind: int
 
@@ -51,7 +51,7 @@ class _Writes(NamedTuple):
     roots: list[str]  # the fewest paths that contain all of them, and no mount
 
 
-def _choose_roots(changes: Sequence[_Change], mounts: Collection[str]) -> list[_Change]:
+def _choose_roots(changes: Sequence[_FileChange], mounts: Collection[str]) -> list[_FileChange]:
     """Return the new files and folders, and what has changed without having changes inside."""
     parents = {posixpath.dirname(change.path) for change in changes}
     usable = [it for it in changes if not any(is_inside(at, it.path) or is_inside(it.path, at) for at in mounts)]
@@ -64,7 +64,7 @@ async def _list_writes(
     engine: Engine, container_id: str, mounts: Collection[str], labels: Mapping[str, str]
 ) -> _Writes:
     path = f"/containers/{container_id}/changes"
-    listed = await engine.get(list[_Change] | None, path, timeout=COMPARE_SECONDS) or []  # type: ignore[arg-type]
+    listed = await engine.get(list[_FileChange] | None, path, timeout=COMPARE_SECONDS) or []  # type: ignore[arg-type]
     roots = []
     for root in _choose_roots(listed, mounts):
         is_lasting = not _TEMPORARY.fullmatch(root.path) and not is_in_scratch(labels, root.path)

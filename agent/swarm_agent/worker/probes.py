@@ -30,7 +30,7 @@ _Opener = Callable[[int, int], socket.socket]
 """Creates a socket of a family and a type, in some network namespace."""
 
 
-class Probe(msgspec.Struct, frozen=True, rename="pascal"):
+class PortProbe(msgspec.Struct, frozen=True, rename="pascal"):
     """`source` is the container that asks; "" for this host. `name` is also the Host header."""
 
     name: str
@@ -39,7 +39,7 @@ class Probe(msgspec.Struct, frozen=True, rename="pascal"):
     source: str = ""
 
 
-async def probe_inside(probe: Probe, container: Container) -> int:
+async def probe_inside(probe: PortProbe, container: Container) -> int:
     """Return the result for a client in a running container, which resolves the name as its programs do."""
     opener = partial(socket_inside, container.state.pid)
     servers = await asyncio.to_thread(resolvers.of_file, Path(container.resolver_file))
@@ -50,7 +50,7 @@ async def probe_inside(probe: Probe, container: Container) -> int:
         return SILENT
 
 
-async def probe_published(probe: Probe, addresses: Sequence[str]) -> int:
+async def probe_published(probe: PortProbe, addresses: Sequence[str]) -> int:
     """Return the result at the first of this host's addresses that answers."""
     for address in filter(is_ipv4, addresses):
         try:
@@ -96,7 +96,7 @@ async def _resolve(opener: _Opener, servers: Sequence[str], name: str) -> str:
     return next((str(record.rdata) for record in (answer.rr if answer else ()) if record.rtype == QTYPE.A), "")
 
 
-async def _ask(opener: _Opener, probe: Probe, address: str) -> int:
+async def _ask(opener: _Opener, probe: PortProbe, address: str) -> int:
     if probe.protocol == "dns":
         answer = await _query(opener, address, probe.port, UNKNOWN_NAME)
         return OPEN if answer is not None and answer.header.rcode in (RCODE.NOERROR, RCODE.NXDOMAIN) else SILENT

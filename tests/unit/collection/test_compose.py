@@ -235,7 +235,7 @@ def test_files_and_name_are_found_as_compose_finds_them(folder):
         return project.name, project.document["services"]["web"].get("image"), project.inactive
 
     folder.write("My App/.env", "TAG=1")
-    assert found() == ("myapp", "w:1", ["tool"])
+    assert found() == ("myapp", "w:1", {"tool": ["debug"]})
     folder.write("My App/.env", "TAG=1\nCOMPOSE_PROJECT_NAME=shop\nCOMPOSE_PROFILES=debug")
     assert found(TAG="2") == ("shop", "w:2", [])
 

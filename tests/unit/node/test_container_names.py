@@ -132,15 +132,17 @@ def task(*networks: str) -> Task:
 
 async def test_a_task_asks_this_host_first_while_it_has_only_its_own_networks(file: Path) -> None:
     given = ("10.0.1.2", "10.0.1.3")
-    await configure_task(task("front", "ingress"), container(file, "10.0.1.7", "10.0.0.7", dns=given))
+    await configure_task(task("front", "ingress"), container(file, "10.0.1.7", "10.0.0.7", dns=given), None)
     assert text(file) == OURS + "nameserver 127.0.0.11\n"
-    await configure_task(task("front", "ingress"), container(file, "10.0.1.7", "10.0.0.7", "172.18.0.2", dns=given))
+    await configure_task(
+        task("front", "ingress"), container(file, "10.0.1.7", "10.0.0.7", "172.18.0.2", dns=given), None
+    )
     assert nameservers(text(file)) == ["127.0.0.11"]
 
 
 @pytest.mark.parametrize("networks", [(), ("ingress",)])
 async def test_a_task_without_cluster_dns_keeps_the_engines_file(file: Path, networks: tuple[str, ...]) -> None:
-    await configure_task(task(*networks), container(file, "10.0.0.7", dns=("9.9.9.9",)))
+    await configure_task(task(*networks), container(file, "10.0.0.7", dns=("9.9.9.9",)), None)
     assert text(file) == ENGINES
 
 

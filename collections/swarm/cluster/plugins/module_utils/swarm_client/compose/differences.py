@@ -15,11 +15,11 @@ def list_differences(name: str, document: Node, mentions: Mentions) -> list[str]
     """Return the names of the rows that the plan names when it creates this service."""
     service = document["services"][name]
     check = service["healthcheck"]
-    addresses = [port.get("host_ip") for port in service["ports"]]
+    ports = [(port.get("host_ip") or "0.0.0.0", port.get("published")) for port in service["ports"]]
     revealed = {
         "unhealthy": check.get("test", ["NONE"]) != ["NONE"] and not check["disable"],
         "container-name": bool(service["container_name"]),
-        "ipv6-only": "::" in addresses and "0.0.0.0" not in addresses,
+        "ipv6-only": any(address == "::" and ("0.0.0.0", number) not in ports for address, number in ports),
         "stated-owner": any(map(_is_only_for_root, [*service["secrets"], *service["configs"]])),
         "virtual-address": _is_discovered(name, service, mentions),
         "peer-address": _trusts_fixed_address(name, document["services"], mentions),

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from ..api.client import Client
-from ..api.errors import ApiError, ClientError
+from ..api.errors import ClientError
 from ..api.levels import read_feature_level
 from ..api.node_client import NodeClient
 from ..api.objects import list_tasks
@@ -19,16 +19,15 @@ def refresh_own_data(client: Client, node: Node) -> None:
     """Return when the statuses of the node's tasks have their `OwnData`. Raises ClientError."""
 
     def list_own_tasks() -> list[Task]:
-        return [
-            it for it in list_tasks(client, filters={"node": {node["ID"]: True}}) if it["Status"]["State"] == "running"
-        ]
+        filters = {"node": {node["ID"]: True}, "label": {"swarm.task.compose=true": True}}
+        return [it for it in list_tasks(client, filters=filters) if it["Status"]["State"] == "running"]
 
     if node_state_of(node) != "ready" or read_feature_level(client) < levels.RELEASE_OBJECTS or not list_own_tasks():
         return
     host = NodeClient(client.with_timeout(LOOK_SECONDS), node["ID"], hostname_of(node))
     try:
         found: dict[str, list[str]] = host.post("/swarm-agent/v1/own-data")
-    except ApiError as error:
+    except ClientError as error:
         raise ClientError(
             f"cannot tell whether the containers on {hostname_of(node)} have data: {error.reason}"
         ) from None

@@ -10,11 +10,10 @@ from typing import Any
 
 import msgspec
 
+from swarm_agent.model.service.container_labels import believed
 from swarm_agent.system.engine import EngineGone, EngineRefusal
 from swarm_agent.worker import engine_calls as api
 from swarm_agent.worker.container_config import TASK_ID_LABEL
-
-STARTED = "2026-01-01T00:00:00Z"
 
 
 @dataclass
@@ -28,6 +27,7 @@ class Box:
     oom_killed: bool = False
     starts: int = 0
     mounts: list[dict[str, Any]] = field(default_factory=list)
+    network: str = ""
 
 
 @dataclass
@@ -65,7 +65,7 @@ class ModelEngine:
         self._tell("die", box)
 
     def _tell(self, action: str, box: Box, **more: str) -> None:
-        event = api.Event(action, api.Actor(box.id, {**box.labels, **more}))
+        event = api.Event(action, api.Actor(box.id, {**box.labels, "name": box.name, **more}))
         for listener in self.listeners:
             listener.put_nowait(event)
 
@@ -100,7 +100,8 @@ class ModelEngine:
     async def list_containers(self, labels: list[str]) -> list[api.ListedContainer]:
         await self._turns()
         keys = {label.partition("=")[0] for label in labels}
-        listed = [api.ListedContainer(it.id, labels=it.labels) for it in self.boxes.values() if keys <= set(it.labels)]
+        found = [it for it in self.boxes.values() if keys <= set(it.labels)]
+        listed = [api.ListedContainer(it.id, names=[f"/{it.name}"], labels=it.labels) for it in found]
         await self._turns()
         return listed
 
@@ -112,9 +113,10 @@ class ModelEngine:
             running=box.running,
             exit_code=box.exit_code,
             oom_killed=box.oom_killed,
-            started_at=STARTED if box.started else "",
+            started_at=f"2026-01-01T00:00:00.{box.starts:09}Z" if box.started else "",
         )
-        seen = api.Container(box.id, box.name, state, api.ContainerConfig(labels=box.labels))
+        host = api.HostConfig(network_mode=box.network, mounts=box.mounts)
+        seen = api.Container(box.id, box.name, state, api.ContainerConfig(labels=box.labels), host_config=host)
         await self._turns()
         return seen
 
@@ -124,11 +126,19 @@ class ModelEngine:
             raise EngineRefusal(409, f"Conflict. The container name {name} is already in use")
         self.made += 1
         box = Box(f"c{self.made}", name, dict(body["Labels"]), mounts=body["HostConfig"].get("Mounts", []))
+        box.network = body["HostConfig"].get("NetworkMode", "")
         self.boxes[box.id] = box
         await self._turns()
         return box.id
 
     async def connect(self, network: str, container: str, endpoint: Mapping[str, Any]) -> None:
+        await self._turns()
+
+    async def rename(self, container: str, name: str) -> None:
+        await self._turns()
+        if (box := self._box(container)).name == name:
+            raise EngineRefusal(400, "Renaming a container with the same name as its current name")
+        box.name = name
         await self._turns()
 
     async def start(self, container: str) -> None:
@@ -189,4 +199,4 @@ class ModelEngine:
         pass
 
     def task_of(self, box: Box) -> str:
-        return box.labels[TASK_ID_LABEL]
+        return believed([box.name], box.labels)[TASK_ID_LABEL]

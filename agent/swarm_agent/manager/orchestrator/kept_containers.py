@@ -46,9 +46,14 @@ def _find_last_container(slot: Iterable[Task]) -> Task | None:
     return max((task for task in slot if task.container_id), key=age_order, default=None)
 
 
+def _may_have_container(task: Task) -> bool:
+    """Return whether a replaced task may have got a container that its host has yet to report."""
+    return bool(task.node_id) and not is_live(task) and not has_ended(task)
+
+
 def name_container(service: Service, task: Task, slot: Iterable[Task]) -> Task:
     """Return the new task with the container that it keeps, if any. `slot` has the earlier tasks, also removed ones."""
-    last = _find_last_container(slot)
+    last = max((it for it in slot if it.container_id or _may_have_container(it)), key=age_order, default=None)
     if last is None or (is_live(last) and not has_ended(last)) or task.cause == Cause.REBALANCE:
         return task
     is_current = task.spec_version == service.spec_version

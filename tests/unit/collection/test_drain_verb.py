@@ -133,7 +133,7 @@ async def pinned(request, user, upgraded, monkeypatch):
         tx.create(replace(task, spec=template))
 
     await upgraded.store.update(fill)
-    monkeypatch.setattr(guards, "await_drain", lambda _access, _node, _name: [])
+    monkeypatch.setattr(guards, "await_drain", lambda _access, _node, _name, _tell: [])
 
 
 @pytest.mark.parametrize(("flag", "variables"), [("--accept service", ""), ("", "swarm_drain_accept: [service]")])

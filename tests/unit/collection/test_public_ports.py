@@ -105,7 +105,7 @@ PORTS = [
 @pytest.mark.parametrize(("image", "keys", "public"), PORTS)
 async def test_a_risky_port_is_public_only_with_an_address(upgraded, project, stack, mode, image, keys, public):
     write(project, keys, image)
-    assert not (await stack(mode)).get("failed")
+    assert not (await stack(mode, allow=["difference:db.ipv6-only"] * ("[::]" in keys))).get("failed")
     assert list_public_targets(upgraded) == public
     assert (await stack(mode))["actions"] == []
 

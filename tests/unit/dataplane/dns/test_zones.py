@@ -50,6 +50,17 @@ def test_a_task_is_found_by_container_name_short_id_and_hostname():
         assert addresses(directory(task), name) == {"10.0.1.11"}, name
 
 
+def test_a_task_of_a_project_has_the_names_of_its_container_under_compose():
+    def task(slot):
+        return replace(row("shop_db", slot, f"10.0.1.1{slot}", vip="10.0.1.5", aliases=("db",)), own_name=True)
+
+    for name in ("shop-db-1", "shop_db_1", "shop-db-1.net1"):
+        assert addresses(directory(task(1)), name) == {"10.0.1.5"}
+        assert addresses(directory(task(1), task(2)), name) == {"10.0.1.11"}
+    assert addresses(directory(task(1), task(2)), "shop-db-2") == {"10.0.1.12"}
+    assert addresses(directory(replace(task(1), own_name=False)), "shop-db-1") is None
+
+
 def test_a_task_of_a_global_service_is_named_by_its_node():
     assert addresses(directory(row("agent", 0, "10.0.1.7"), owner="node7"), "agent.node7.agenttask0") == {"10.0.1.7"}
 

@@ -109,12 +109,15 @@ def test_a_move_that_loses_an_answer_goes_back_to_compose(intranet):
 
 
 def test_the_project_moves_without_an_edit(intranet):
+    intranet.run_in("dnsmasq", "mkdir -p /srv/leases && echo printer > /srv/leases/list")
     said = intranet.type(f"{MOVE} 2>&1")
     assert "intranet-notes-1 has /srv/app/store outside its mounts" in said and "answers as Compose did" in said
     intranet.check()
     assert [it.split()[1] for it in intranet.run_in("ldap", "grep /settings /proc/mounts").splitlines()] == [
         "/settings"
     ]
+    assert intranet.run_in("dnsmasq", "cat /srv/leases/list") == "printer" and "has /srv/leases/list outside" in said
+    assert intranet.run_in("prometheus", "ls /settings/inner") == "slapd.conf"
     assert "Read-only" in intranet.run_in("ldap", "touch /settings/new 2>&1 || true")
     assert intranet.run_in("dnsmasq", "ls /sys/class/net").split() == ["eth0", "lo"]
     assert "overlaps" not in (status := intranet.type("swarm status || true")) and "covers" not in status
@@ -139,9 +142,12 @@ def test_the_programs_work_after_a_restart(intranet, _round):
 
 def test_the_programs_work_after_a_crash_and_each_task_has_its_own_log(intranet):
     former = intranet.list_tasks()
-    intranet.manager.engine("kill", *former)
-    intranet.await_new_tasks(former)
-    intranet.check()
+    with intranet.started("timeout 20 swarm logs --follow --tail 1 --no-log-prefix notes") as follower:
+        assert follower.stdout.readline() == "started\n"
+        intranet.manager.engine("kill", *former)
+        intranet.await_new_tasks(former)
+        intranet.check()
+        assert follower.stdout.read() == "started\n"
     starts = ["started"] * (RESTARTS + 2)
     assert intranet.type("swarm logs --no-log-prefix notes").split()[-len(starts) :] == starts
     lines = intranet.manager.docker("service logs intranet_notes").lines

@@ -1,9 +1,9 @@
 """What only a host can tell about its containers. Paths are below /swarm-agent/v1/:
 
 GET  containers/ID/ports      the TCP ports on which it listens for other containers
-GET  containers/ID/own-data   some paths, if it has a database file or much data outside its mounts
+GET  containers/ID/own-data   WrittenPaths: some of its files outside its mounts
 POST containers/ID/successor  ?service=&slot=  lets that task's container begin with this one's own files
-POST own-data                 the same paths for each task of a project, by task id; the tasks' statuses get them too
+POST own-data                 the data's paths for each task of a project, by task id; their statuses get them too
 POST probes                   list[PortProbe] → the result of each
 """
 
@@ -38,7 +38,7 @@ async def list_ports(context: LocalContext) -> Response:
 
 async def show_own_data(context: LocalContext) -> Response:
     labels = {SCRATCH: context.request.query.get("scratch", "")}
-    return json_response(await own_files.find_data(_find_worker(context).engine, context.term, labels))
+    return json_response(await own_files.find_files(_find_worker(context).engine, context.term, labels))
 
 
 async def note_successor(context: LocalContext) -> Response:

@@ -212,7 +212,8 @@ class _Logs:
         query |= {"details": "0"} if self.tty else {"details": "1", "timestamps": "1"}
         while (node := self.store.view().get(Node, task.node_id)) is not None and node.status.state != "down":
             try:
-                if has_passed_on(task, self.store.view().find(Task, service_id=task.service_id)):
+                view = self.store.view()
+                if has_passed_on(view.get(Task, task.id) or task, view.find(Task, service_id=task.service_id)):
                     await self._copy_kept(node, task, query)
                     return
                 again = await self._copy(task, query) and self._should_reopen(task)

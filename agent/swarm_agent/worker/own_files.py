@@ -34,16 +34,17 @@ _DATABASE = re.compile(r".*(\.(sqlite3?|db|duckdb|rdb|aof|mdb)|/(PG_VERSION|ibda
 _TEMPORARY = re.compile(
     r"/(tmp|run|dev|var/(tmp|run|log|lock|lib/(apt|dpkg)))(/.*)?|.*/(\.?cache|__pycache__|\.npm|logs?)(/.*)?|.*\.(log|pid)"
 )
-_OF_SYSTEM = (
-    "/etc",
-    "/usr/lib",
-    "/usr/share",
-)  # programs compile their settings there, as Postfix does into aliases.db
+_OF_SYSTEM = ("/etc", "/usr/lib", "/usr/share")  # programs compile settings there, such as Postfix's aliases.db
 
 
 class _FileChange(msgspec.Struct, frozen=True, rename="pascal"):
     path: str
     kind: int
+
+
+class WrittenPaths(msgspec.Struct, frozen=True, rename="pascal"):
+    data: list[str]  # database files, or the largest paths if there is much
+    files: list[str]  # any that are not among the system's
 
 
 class _Writes(NamedTuple):
@@ -84,14 +85,16 @@ async def _list_mount_targets(engine: Engine, container_id: str) -> list[str]:
     return [mount.destination for mount in (await engine.inspect(container_id)).mounts or ()]
 
 
-async def find_data(engine: Engine, container_id: str, labels: Mapping[str, str]) -> list[str]:
-    """Return some paths if the container has a database file or much new data. `labels` are its service's."""
+async def find_files(engine: Engine, container_id: str, labels: Mapping[str, str]) -> WrittenPaths:
+    """Return some of the container's lasting files. `labels` are its service's."""
     with suppress_refusal(404):
         writes = await _list_writes(engine, container_id, await _list_mount_targets(engine, container_id), labels)
         own = [path for path in writes.paths if not any(is_inside(path, folder) for folder in _OF_SYSTEM)]
         named = [path for path in own if _DATABASE.fullmatch(path)]
-        return (named or await _read_roots(engine, container_id, writes.roots))[:MOST_NAMED]
-    return []
+        data = named or await _read_roots(engine, container_id, writes.roots)
+        parents = set(map(posixpath.dirname, own))
+        return WrittenPaths(data[:MOST_NAMED], [path for path in own if path not in parents][:MOST_NAMED])
+    return WrittenPaths([], [])
 
 
 async def _read_roots(engine: Engine, container_id: str, roots: Sequence[str]) -> list[str]:

@@ -161,7 +161,7 @@ class Runner(TrackedTask):
         """Report and return the data that only its container has. Raises EngineError."""
         if self.view is None or self.status.state is not TaskState.RUNNING:
             return []
-        paths = await own_files.find_data(self.host.engine, self.view.id, self.task.service_labels)
+        paths = (await own_files.find_files(self.host.engine, self.view.id, self.task.service_labels)).data
         if self.status.state is TaskState.RUNNING and paths != self.status.own_data:
             self.status = msgspec.structs.replace(self.status, own_data=paths)
             self.host.changed(self)

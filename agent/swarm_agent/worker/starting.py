@@ -175,7 +175,7 @@ async def _write_files(
     of_networks += hosts_file.plan_hosts_file(task, spec, files)
     planned = {store: own for store, own in ((host.files, files), (host.resolver_files, of_networks)) if own}
     confined = confinement(await host.engine.info()) if planned else Confinement()
-    mounts, points = [], [clean_path(mount.target) for mount in spec.mounts]
+    mounts, points = [], [*(clean_path(mount.target) for mount in spec.mounts), *{file.folder for file in files} - {""}]
     for store, own in planned.items():
         mounts += await asyncio.to_thread(store.write, task.files_id, own, (confined.uid, confined.gid), points)
     return spec, _WrittenFiles(planned, mounts, confined)

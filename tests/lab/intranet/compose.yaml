@@ -33,7 +33,7 @@ services:
     <<: *program
     command: prometheus --config.file=/settings/prometheus.yml --storage.tsdb.path=/metrics
     ports: ["19090:9090"]
-    volumes: [metrics:/metrics, ./prometheus:/settings:ro]
+    volumes: [metrics:/metrics, ./prometheus:/settings:ro, ./ldap:/settings/inner:ro]
   notes:
     <<: *program
     command: [sh, -c, "mkdir -p /srv/app; sqlite3 /srv/app/store 'create table if not exists notes (text)'; echo started; exec httpd -f"]

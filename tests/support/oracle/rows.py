@@ -8,11 +8,15 @@ import re
 
 ALWAYS, ANY = r"\w+", r"\w+"
 AGAIN = "(crash|restart|reboot|move)"
-SENT = r"(/probe\.py|/private/\w+|/run/secrets/\w+|/settings)"
+SENT = r"(/probe\.py|/private/\w+|/run/secrets/\w+|/settings|/conf|/site)"
 IN_CONTAINER = "(/token|/token_config|/greeting)"
 
 PATTERNS = {
     "kept-host-name": [f"{ALWAYS} (db|slow): host name is the container's id: True -> False"],
+    "moved-container": [
+        "move (web|db): keeps /tmp: True -> False",
+        "move (web|pair|patient|inner|edge|built|included): keeps its host name: True -> False",
+    ],
     "no-restart": ["(crash|sicken|reboot) unset: (containers|starts): 0 -> 1"],
     "restart-delay": ["crash retry: returns at once: True -> False"],
     "unhealthy": ["sicken patient: (signals: None -> SIGTERM|starts: 0 -> 1)"],

@@ -29,6 +29,12 @@ _LIFE = {
         "stays with the data, and is no container's id",
         "Programs such as RabbitMQ file their data under it.",
     ),
+    "moved-container": Difference(
+        "`/tmp`, and the host name of a service without data",
+        "stay until Compose recreates the container",
+        "are new after the move",
+        "The move copies [lasting files](../how-to/from-compose.md#move-in-place). Set `hostname` to keep one.",
+    ),
     "no-restart": Difference(
         "A service without `restart`",
         "stays down after a crash or a reboot",
@@ -142,8 +148,8 @@ _NETWORK = {
 }
 _FILES = {
     "sent-file": Difference(
-        "A mounted file, secret or config",
-        "is the server's file, or a file in the container",
+        "A mounted file, small read-only folder, secret or config",
+        "is the server's, or a file in the container",
         "is a read-only copy in memory; if all may read it, it has mode 0444",
         "Tasks run on hosts that lack the project. Deploy again after a change.",
     ),

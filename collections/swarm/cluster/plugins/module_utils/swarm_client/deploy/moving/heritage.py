@@ -18,7 +18,7 @@ from ..data.storage import ON_HOST, read_fixed_host
 from ..state import FileOwner
 from .checks import LEFT
 from .mounts import find_slot, find_successors
-from .project import Container, Project
+from .project import Container, OwnFiles, Project
 
 
 def collect_private_files(project: Project) -> dict[str, dict[str, FileOwner]]:
@@ -31,20 +31,22 @@ def collect_private_files(project: Project) -> dict[str, dict[str, FileOwner]]:
 
 
 def place_beside_files(
-    container: Container, paths: list[str], spec: ServiceSpec, project: Project
+    container: Container, own: OwnFiles, spec: ServiceSpec, project: Project, is_only_host: bool
 ) -> Iterator[Finding]:
     """Keep the planned service on the host that can give it the container's own files, and say what becomes of them."""
     service, host = container.service, read_fixed_host(spec)
-    fact = f"{container.name} has {join_names(paths)} outside its mounts"
+    subject, fact = f"{service}:{own.paths[0]}", f"{container.name} has {join_names(own.paths)} outside its mounts"
     if host not in ("", project.hostname) or mode_of(spec) != "replicated":
         remedy = "Save the data with `docker cp`, and mount a volume for it."
-        yield Finding(LEFT, f"{service}:{paths[0]}", f"{fact}, which the tasks of {service} would not get", remedy)
+        left = Finding(LEFT, subject, f"{fact}, which the tasks of {service} would not get", remedy)
+        yield left if own.is_data else left.to_warning()
         return
-    if not host:
+    if not host and not is_only_host:
         placement = spec["TaskTemplate"].setdefault("Placement", {})
         placement["Constraints"] = [*(placement.get("Constraints") or ()), ON_HOST + project.hostname]
-    remedy = "Its task gets a copy. As under Compose, the next change of the service drops it, so mount a volume there."
-    yield Finding(LEFT, f"{service}:{paths[0]}", fact, remedy).to_warning()
+    stay = "" if host or is_only_host else f", and stays on {project.hostname} until the next deployment"
+    risk = "As under Compose, the next change of the service drops it, so data needs a volume."
+    yield Finding(LEFT, subject, fact, f"Its task gets a copy{stay}. {risk}").to_warning()
 
 
 def list_host_names(project: Project, plan: Plan) -> list[Json]:

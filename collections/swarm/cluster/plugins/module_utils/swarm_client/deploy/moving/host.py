@@ -16,7 +16,7 @@ from ...api.polling import PATIENCE, poll, poll_until
 from ...resources.patch import read
 from ..image.images import query_each
 from .files import add_files
-from .project import PROJECT, Container, Files, Project, group_by_start
+from .project import PROJECT, Container, Files, OwnFiles, Project, group_by_start
 from .record import Record
 
 SILENCE = 24 * 3600.0  # seconds; a host sends nothing while it stops a container or copies a folder
@@ -78,9 +78,10 @@ class ComposeHost:
         """Return the TCP ports on which a container listens for others."""
         return list(self._client.get(f"/swarm-agent/v1/containers/{container.id}/ports"))
 
-    def find_own_data(self, container: Container, scratch: str) -> list[str]:
-        """Return some paths if a container has a database file or much data outside its mounts and this scratch."""
-        return list(self._patient.get(f"/swarm-agent/v1/containers/{container.id}/own-data", scratch=scratch))
+    def find_own_files(self, container: Container, scratch: str) -> OwnFiles:
+        """Return some of the files that a container has written outside its mounts and this scratch."""
+        found = self._patient.get(f"/swarm-agent/v1/containers/{container.id}/own-data", scratch=scratch)
+        return OwnFiles(found["Data"] or found["Files"], is_data=bool(found["Data"]))
 
     def note_successor(self, container: Container, slot: int) -> None:
         """Let the slot's first task begin with the container's own files."""

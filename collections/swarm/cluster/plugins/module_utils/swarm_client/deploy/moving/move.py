@@ -46,7 +46,7 @@ class Move:
     project: Project
     record: Record
     data: DataPlan
-    own_data: dict[str, list[str]] = field(default_factory=dict)  # by container id: some paths outside its mounts
+    with_own_files: set[str] = field(default_factory=set)  # the containers whose tasks get the files outside of mounts
 
     def __post_init__(self) -> None:
         self._records = RecordStore(self.client, self.desired.name)
@@ -125,7 +125,7 @@ class Move:
         self.host.remove_networks(self.record)
         tell("Handing its data to the stack.")
         query_each(lambda it: self._fill_volume(it, lock), {*self.data.copies, *(self.data.in_place & plan.volumes)})
-        for container in (it for it in self.project.containers if it.id in self.own_data):
+        for container in (it for it in self.project.containers if it.id in self.with_own_files):
             self.host.note_successor(container, find_slot(container, self.project))
         self.host.note_host_names(list_host_names(self.project, plan))
         if restarted := stopped.list_restarted(self._read_stopped_project()):

@@ -9,7 +9,7 @@ from ...api.answers import Json
 from ...api.client import Client
 from ...api.errors import ClientError
 from ...api.node_client import NodeClient
-from ...api.parts import labels_of
+from ...api.parts import labels_of, runs_as_job
 from ...api.reading import Access
 from ...resources.patch import read
 from ...resources.survey import HostSurvey
@@ -105,7 +105,7 @@ def _plan_rest(move: Move, state: State) -> tuple[State, Plan, Move]:
     project = move.host.add_files(move.project, list_sent_files(move.desired))
     state = replace(state, moved_files=heritage.collect_private_files(project))
     plan = make_plan(move.desired, state, move.options)
-    move = _plan_own_data(move, plan)
+    move = _plan_own_data(move, state, plan)
     plan.findings.append(checks.describe_move(move.project))
     plan.notes.append("Compose is stopped and the stack has its data, so nothing is copied again.")
     return state, plan, move
@@ -121,7 +121,7 @@ def _plan_whole(move: Move, state: State) -> tuple[State, Plan, Move]:
     state = replace(state, compose_subnets=list_subnets(project, move.record))
     state = replace(state, moved_files=heritage.collect_private_files(project))
     plan = make_plan(desired, state, move.options)
-    move = _plan_own_data(move, plan)
+    move = _plan_own_data(move, state, plan)
     found = checks.check_move(desired, state, plan, project, data, move.record)
     plan.findings += (it for it in found if not sidecars.follows_advice(it, project, desired, plan))
     plan.findings += checks.compare_compose_files(project, move.options.origin.files)
@@ -130,15 +130,16 @@ def _plan_whole(move: Move, state: State) -> tuple[State, Plan, Move]:
     return state, plan, move
 
 
-def _plan_own_data(move: Move, plan: Plan) -> Move:
-    """Find the containers with data outside their mounts. Their tasks start on the same host, with a copy of it."""
-    own_data = {}
+def _plan_own_data(move: Move, state: State, plan: Plan) -> Move:
+    """Find the containers with files outside their mounts. Their tasks start on the same host, with a copy of them."""
+    copied = set()
     for container in (it for it in move.project.containers if it.service in plan.services):
         spec = plan.services[container.service].spec
-        if paths := move.host.find_own_data(container, labels_of(spec).get(SCRATCH, "")):
-            own_data[container.id] = paths
-            plan.findings += heritage.place_beside_files(container, paths, spec, move.project)
-    return replace(move, own_data=own_data)
+        own = move.host.find_own_files(container, labels_of(spec).get(SCRATCH, ""))
+        if own.paths and not runs_as_job(spec):
+            copied.add(container.id)
+            plan.findings += heritage.place_beside_files(container, own, spec, move.project, len(state.nodes) == 1)
+    return replace(move, with_own_files=copied)
 
 
 def list_subnets(project: Project, record: Record) -> tuple[str, ...]:

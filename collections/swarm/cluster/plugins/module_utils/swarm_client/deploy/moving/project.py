@@ -19,6 +19,14 @@ Permissions = dict[str, tuple[int, int, int]]
 
 
 @dataclass(frozen=True)
+class OwnFiles:
+    """Some paths outside a container's mounts. `is_data`: they are a database's, or large."""
+
+    paths: list[str]
+    is_data: bool
+
+
+@dataclass(frozen=True)
 class Container:
     """`inspected` and `image` are the engine's answers. `files` has the files of its small mounts, by target."""
 

@@ -169,6 +169,10 @@ def test_a_drain_asks_before_it_drops_the_database(lab, intranet):
     client = Client(str(first.socket()))
     with pytest.raises(ClientError, match="intranet_notes starts on another host without /srv/app/store, which only"):
         check_drain(client, inspect_node(client, "host1"), False, ["service"], [])
+    intranet.type("swarm stop notes")
+    with pytest.raises(ClientError, match="intranet_notes would start on another host without /srv/app/store"):
+        check_drain(client, inspect_node(client, "host1"), False, ["service"], [])
+    intranet.type("swarm start notes")
     intranet.check()
 
 

@@ -3,7 +3,7 @@
 GET  containers/ID/ports      the TCP ports on which it listens for other containers
 GET  containers/ID/own-data   WrittenPaths: some of its files outside its mounts
 POST containers/ID/successor  ?service=&slot=  lets that task's container begin with this one's own files
-POST own-data                 the data's paths for each task of a project, by task id; their statuses get them too
+POST own-data                 task ids → the paths of each one's data; the statuses of running tasks get them too
 POST probes                   list[PortProbe] → the result of each
 """
 
@@ -51,7 +51,7 @@ async def note_successor(context: LocalContext) -> Response:
 
 
 async def report_own_data(context: LocalContext) -> Response:
-    return json_response(await _find_worker(context).find_own_data())
+    return json_response(await _find_worker(context).find_own_data(context.request.json(list[str])))
 
 
 async def run_probes(context: LocalContext) -> Response:

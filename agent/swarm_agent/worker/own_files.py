@@ -30,7 +30,7 @@ COMPARE_SECONDS = 600.0
 _CHANGED, _ADDED = 0, 1  # the engine's kinds of changes; the third is a deletion
 _FOLDER_BIT = 1 << 31  # in Go's file modes
 _SQLITE = b"SQLite format 3\0"
-_DATABASE = re.compile(r".*(\.(sqlite3?|db|duckdb|rdb|aof|mdb)|/(PG_VERSION|ibdata1|WiredTiger))")
+_DATABASE = re.compile(r".*(\.(sqlite3?|db|duckdb|rdb|aof|mdb)|/(PG_VERSION|ibdata1|WiredTiger|wal/\d{8}))")
 _TEMPORARY = re.compile(
     r"/(tmp|run|dev|var/(tmp|run|log|lock|lib/(apt|dpkg)))(/.*)?|.*/(\.?cache|__pycache__|\.npm|logs?)(/.*)?|.*\.(log|pid)"
 )

@@ -159,7 +159,7 @@ class Runner(TrackedTask):
 
     async def notice_own_data(self) -> list[str]:
         """Report and return the data that only its container has. Raises EngineError."""
-        if self.view is None or self.status.state is not TaskState.RUNNING:
+        if self.view is None:
             return []
         paths = (await own_files.find_files(self.host.engine, self.view.id, self.task.service_labels)).data
         if self.status.state is TaskState.RUNNING and paths != self.status.own_data:

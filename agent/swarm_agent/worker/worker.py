@@ -25,7 +25,6 @@ from swarm_agent.images.references import image_reference
 from swarm_agent.images.sharing import ImageSharing
 from swarm_agent.model.objects import Node, NodeDescription, Task
 from swarm_agent.model.service.container_labels import LOG_PROBE, believed
-from swarm_agent.model.service.extensions import follows_compose
 from swarm_agent.model.session import Assignments, TaskStatusUpdate
 from swarm_agent.model.specs import Platform
 from swarm_agent.model.states import TaskState
@@ -305,10 +304,10 @@ class Worker:
     def _list_relatives(self, task: Task) -> list[TrackedTask]:
         return [it for it in self._runners.values() if it.task.files_id == task.files_id and it.task.id != task.id]
 
-    async def find_own_data(self) -> dict[str, list[str]]:
-        """Report and return, by task id, the data that only the containers of projects have. Raises EngineError."""
-        runners = [it for it in self._runners.values() if follows_compose(it.task.service_labels)]
-        return {runner.task.id: await runner.notice_own_data() for runner in runners if not runner.task.job_iteration}
+    async def find_own_data(self, task_ids: list[str]) -> dict[str, list[str]]:
+        """Report and return, by task id, the data that only these tasks' containers have. Raises EngineError."""
+        runners = [self._runners[task_id] for task_id in task_ids if task_id in self._runners]
+        return {runner.task.id: await runner.notice_own_data() for runner in runners}
 
     def _needing_content(self) -> list[Task]:
         """A job's completed task counts, because the job may run again."""

@@ -21,6 +21,7 @@ from swarm_client.deploy.moving.lock import hold_lock
 from swarm_client.deploy.moving.move import Move
 from swarm_client.deploy.moving.project import PROJECT
 from swarm_client.deploy.moving.record import Record
+from swarm_client.rules.findings import Consent
 from tests.support.private_engine import IMAGE, PrivateEngine, missing
 from tests.support.volume_hosts import VolumeHost
 from tests.support.waiting import until
@@ -144,7 +145,10 @@ async def test_a_full_disk_undoes_the_move_and_frees_the_room(small_disk, upgrad
         server = ComposeHost(client, "s", NODE_ID, "first")
         steps = Move(client, desired, Options(), server, server.read_project(), Record(NODE_ID), planned.data)
         state = replace(EMPTY, manager=NODE_ID)
-        with hold_lock(client, "s", 1, print) as lock, steps.replace_containers(state, planned.plan, lock, print, []):
+        with (
+            hold_lock(client, "s", 1, print) as lock,
+            steps.replace_containers(state, planned.plan, lock, Consent(), print, []),
+        ):
             pytest.fail("the stack starts without its data")
 
     with pytest.raises(ClientError, match=r"(?s)(make room|No space).*runs as before"):

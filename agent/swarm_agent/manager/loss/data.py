@@ -153,6 +153,9 @@ def unmanaged(run: LossSimulation, service: Service) -> Iterator[LossFinding]:
             f"{user} mounts {path} of {run.these}; unless that is shared storage, other hosts have other files or none"
         )
         yield LossFinding("folder", path, WARNING, text, _OWN_DATA, f"the files in {path}")
+    for path in sorted({path for task in live for path in task.status.own_data}):
+        text = f"only a container of {user} on {run.these} has {path}, which has no backup"
+        yield LossFinding("folder", path, BAD, text, "mount a volume for it", f"{path} of {user}")
 
 
 def _has(run: LossSimulation, node_id: str, volume: str, tasks: Sequence[Task]) -> bool:

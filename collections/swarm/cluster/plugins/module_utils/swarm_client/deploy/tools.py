@@ -9,8 +9,10 @@ from __future__ import annotations
 from ..api.answers import Json
 from ..resources import blobs
 from .changes import CreateBlob, CreateNetwork
+from .data.project_folders import PATH, format_folder, read_mount_labels
 from .deployment import Deployment
 from .phases.building import build_and_plan, plan_and_fetch
+from .state import list_mounts
 
 
 def prepare_tool(deployment: Deployment, short: str) -> Json:
@@ -26,4 +28,8 @@ def prepare_tool(deployment: Deployment, short: str) -> Json:
                 client.delete(f"/{change.kind}s/{change.replaces['ID']}")
             client.post(f"/{change.kind}s/create", blobs.create_request(change.kind, change.name, change.wanted))
     spec = plan.services[short].spec
+    for mount in list_mounts(spec):
+        if (folder := read_mount_labels(mount).get(PATH)) and not mount.get("ReadOnly") and mount["Type"] == "volume":
+            export = f"`swarm volume export {mount['Source']}` gets its files"
+            deployment.follower.tell(f"The folder {format_folder(folder)} is a volume in the cluster; {export}.")
     return {"Spec": spec, "RegistryAuth": deployment.services.choose_login(None, spec)}

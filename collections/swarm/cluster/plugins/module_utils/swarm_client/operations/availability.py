@@ -48,8 +48,7 @@ def check_drain(
     is_ready, is_rebooting = node["Status"]["State"] == "ready", has_begun(node_summary(node))
     if node["Spec"].get("Availability") == "drain" or not (is_ready or is_rebooting):  # its tasks have left
         return stopped
-    refresh_own_data(client, node)
-    costs = list(_predict_costs(client, node, left))
+    costs = [*_find_data_at_rest(client, refresh_own_data(client, node)), *_predict_costs(client, node, left)]
     costs += find_lost_folders(client, node["ID"]) if is_ready else []
     losses = describe_drain_losses(client, node["ID"]) if is_ready else []
     refusal = _explain_costs(hostname_of(node) or node["ID"], costs, accepted)
@@ -59,6 +58,16 @@ def check_drain(
         raise ClientError("\n".join(refusal))
     warnings += [cost["Text"] for cost in costs] + losses
     return sorted({*stopped, *(cost["Name"] for cost in costs if cost["Kind"] == "service")})
+
+
+def _find_data_at_rest(client: Client, stopped: list[tuple[Task, list[str]]]) -> Iterator[LossFinding]:
+    """Yield the data in stopped containers, whose services would later start on another host."""
+    specs = {service["ID"]: service["Spec"] for service in list_services(client)} if stopped else {}
+    for task, paths in stopped:
+        if task.get("Slot") and (spec := specs.get(task["ServiceID"])) and not read_fixed_host(spec):
+            name, remedy = spec["Name"], "start it, save the data with `swarm cp`, and mount a volume for it"
+            text = f"{name} would start on another host without {join_names(paths)}, which only its container has"
+            yield {"Kind": "data", "Name": name, "Severity": "bad", "Text": text, "Remedy": remedy}
 
 
 def _list_stopped_services(client: Client) -> list[str]:

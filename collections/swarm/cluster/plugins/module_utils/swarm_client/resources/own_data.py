@@ -13,26 +13,35 @@ from ..api.schema import Node, Task
 from ..rules import levels
 
 LOOK_SECONDS = 3600.0  # an engine compares each container with its whole image
+_OF_PROJECTS = {"label": {"swarm.task.compose=true": True}}
 
 
-def refresh_own_data(client: Client, node: Node) -> None:
-    """Return when the statuses of the node's tasks have their `OwnData`. Raises ClientError."""
+def _list_holders(client: Client, node: Node) -> list[Task]:
+    """Return the node's tasks that run, or that have the last container of their slot."""
+    tasks = [it for it in list_tasks(client, filters=_OF_PROJECTS) if it["Status"].get("ContainerStatus")]
+    oldest_first = sorted(tasks, key=lambda it: it["CreatedAt"])
+    last = {(it["ServiceID"], it.get("Slot") or it["NodeID"]): it["ID"] for it in oldest_first}
+    holders = (it for it in tasks if it["ID"] in last.values() or it["Status"]["State"] == "running")
+    return [it for it in holders if it["NodeID"] == node["ID"] and not it.get("JobIteration")]
 
-    def list_own_tasks() -> list[Task]:
-        filters = {"node": {node["ID"]: True}, "label": {"swarm.task.compose=true": True}}
-        return [it for it in list_tasks(client, filters=filters) if it["Status"]["State"] == "running"]
 
-    if node_state_of(node) != "ready" or read_feature_level(client) < levels.RELEASE_OBJECTS or not list_own_tasks():
-        return
+def refresh_own_data(client: Client, node: Node) -> list[tuple[Task, list[str]]]:
+    """Wait until the node's running tasks have their `OwnData`. Return its stopped tasks with such data, and the paths.
+
+    Raises ClientError."""
+    is_able = node_state_of(node) == "ready" and read_feature_level(client) >= levels.RELEASE_OBJECTS
+    if not is_able or not (holders := _list_holders(client, node)):
+        return []
     host = NodeClient(client.with_timeout(LOOK_SECONDS), node["ID"], hostname_of(node))
     try:
-        found: dict[str, list[str]] = host.post("/swarm-agent/v1/own-data")
+        found: dict[str, list[str]] = host.post("/swarm-agent/v1/own-data", [it["ID"] for it in holders])
     except ClientError as error:
-        raise ClientError(
-            f"cannot tell whether the containers on {hostname_of(node)} have data: {error.reason}"
-        ) from None
+        cause = f"cannot tell whether the containers on {hostname_of(node)} have data"
+        raise ClientError(f"{cause}: {error.reason}") from None
 
     def is_stored(tasks: list[Task]) -> bool:
-        return all(task["Status"].get("OwnData", []) == found[task["ID"]] for task in tasks if task["ID"] in found)
+        running = (it for it in tasks if it["ID"] in found and it["Status"]["State"] == "running")
+        return all(task["Status"].get("OwnData", []) == found[task["ID"]] for task in running)
 
-    poll_until(list_own_tasks, is_stored, PATIENCE)
+    holders = poll_until(lambda: _list_holders(client, node), is_stored, PATIENCE)
+    return [(it, found[it["ID"]]) for it in holders if found.get(it["ID"]) and it["Status"]["State"] != "running"]

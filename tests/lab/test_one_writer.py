@@ -64,13 +64,13 @@ class Server:
     async def docker(self, line, *more):
         return await asyncio.to_thread(self.host.engine.docker, *line.split(), *more)
 
-    async def lists(self, condition, fact):
+    async def lists(self, condition, fact, *options):
         """Wait until the names of the running containers with this filter are as `fact` wants them."""
-        command = ("ps", "--format={{.Names}}", f"--filter={condition}")
+        command = ("ps", "--format={{.Names}}", f"--filter={condition}", *options)
         await asyncio.to_thread(eventually, lambda: fact(self.host.engine.docker(*command).split()))
 
     async def reserves(self, fact=bool):
-        await self.lists(f"label={RESERVED_FOR}", fact)
+        await self.lists(f"label={RESERVED_FOR}", fact, "--all")
 
     async def assign(self, mount=None):
         self.own = await self.host.create(self.volume)
@@ -127,8 +127,9 @@ async def server(engine, tmp_path):
 async def test_no_habit_reaches_the_data_even_without_the_agent(server, version):
     server.version = version
     await server.move_by_hand()
-    await server.host.stop(leave=False)
     await server.docker("system prune --force --volumes")
+    await server.reserves(lambda names: f"{server.name}-db-1" in names)
+    await server.host.stop(leave=False)
     for line in HABITS:
         assert not (await server.compose(line) and line.startswith("up")), line
         assert server.count_starts() == 2, line

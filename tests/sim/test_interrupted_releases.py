@@ -7,7 +7,7 @@ import pytest
 from tests.sim.users import programs
 from tests.sim.users.project import Flaw, Project
 from tests.sim.users.search import check
-from tests.sim.users.steps import Deploy, FollowAdvice, Interrupt, Repeat, RollBack
+from tests.sim.users.steps import Deploy, FollowAdvice, Interrupt, Preview, Repeat, RollBack
 from tests.sim.users.wire import Fault, Strike
 
 SHOP = Project(healthcheck=True, worker=True, migration=True, visitors=True)
@@ -28,6 +28,18 @@ def test_a_release_ends_without_its_client_even_during_its_migration(strike, fla
 def test_the_command_reconnects_to_a_single_manager_and_returns_the_result(strike):
     _, release = check(SHOP, Deploy(), Deploy(fault=follow(strike, 3)))
     assert release.struck and release.code == 0
+
+
+def test_an_outage_at_the_start_of_a_release_does_not_excuse_its_errors():
+    outage = Fault(Strike.POWER, 1, writes=True, late=True)
+    project = Project(proxy=True, database=True, managers=True)
+    assert check(project, Deploy(), Deploy(fault=outage, flaw=Flaw.ERRORS), seed=8699)[-1].code == 1
+
+
+def test_an_outage_at_the_start_of_a_release_does_not_hide_a_broken_way_back():
+    project, outage = Project(database=True, migration=True, managers=True), Preview(fault=Fault(Strike.POWER, 11))
+    release = check(project, Deploy(), outage, Deploy(flaw=Flaw.DROP_AND_CRASH), seed=8723)[-1]
+    assert release.code == 1 and "answers as before" not in release.error
 
 
 def test_a_submission_whose_answer_is_lost_is_one_release():

@@ -292,6 +292,7 @@ class Task(Stored, frozen=True):
     # The `files_id` and the node of the earlier task whose container it starts again (orchestrator/kept_containers.py).
     kept_from: str = msgspec.field(default="", name="_KeptFrom")
     kept_on: str = msgspec.field(default="", name="_KeptOn")
+    kept_data: list[str] = msgspec.field(default_factory=list, name="_KeptData")  # that task's `status.own_data`
 
     @property
     def keeps_container(self) -> bool:

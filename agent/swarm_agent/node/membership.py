@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import random
 from collections.abc import AsyncGenerator, Callable
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, suppress
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -50,6 +50,7 @@ ENGINE_PATIENCE = 3.0
 lost and replaces its tasks, although they may still run (manager/dispatcher/liveness.py)."""
 
 CHECKS_DELAY = 1.0  # seconds that the first checks wait for a session
+SEARCH_PATIENCE = 15.0  # seconds of a shutdown for finding the containers with data, which must not move
 NOTICE_PATIENCE = 2.0  # seconds that a shutdown waits for the leader to store the notice of it
 HALT_INTERVAL = 2.0  # seconds between searches for tasks that were still starting when the node learned of its removal
 
@@ -168,6 +169,9 @@ class Membership:
     async def shut_down(self) -> None:
         """Tell the leader that this host shuts down, and stop its tasks. Call `stop` afterwards."""
         if not self._shutdown_known.is_set():
+            with suppress(TimeoutError):
+                async with asyncio.timeout(SEARCH_PATIENCE):
+                    await self.workload.worker.search_for_data()
             self.workload.checks.declare(Fault(check=SHUTDOWN, lasting=True))
             await is_set_within(self._shutdown_known, NOTICE_PATIENCE)
         await self.workload.worker.shut_down()

@@ -1,6 +1,6 @@
 """Finds and copies the files that a container has written outside its mounts. The functions raise EngineError.
 
-The engine compares the container with its whole image for that, so nothing here runs on a timer.
+The engine compares the container with its whole image for that, so a task is searched less and less often.
 """
 
 from __future__ import annotations
@@ -26,6 +26,8 @@ MUCH = 10 << 20  # bytes of new files that count as data, whatever they are
 MOST_READ = 200  # paths that one look reads; more than that are data too
 MOST_NAMED = 3
 COMPARE_SECONDS = 600.0
+FIRST_SEARCH, LONGEST_PAUSE = 30.0, 6 * 3600.0  # seconds
+PAUSE_FACTOR = 5
 
 _CHANGED, _ADDED = 0, 1  # the engine's kinds of changes; the third is a deletion
 _FOLDER_BIT = 1 << 31  # in Go's file modes
@@ -50,6 +52,11 @@ class WrittenPaths(msgspec.Struct, frozen=True, rename="pascal"):
 class _Writes(NamedTuple):
     paths: list[str]
     roots: list[str]  # the fewest paths that contain all of them, and no mount
+
+
+def is_search_due(began: float, searched: float, now: float) -> bool:
+    """Most programs create their data soon after their start, so the pauses grow with the task's age."""
+    return now - searched >= min(max(FIRST_SEARCH, PAUSE_FACTOR * (searched - began)), LONGEST_PAUSE)
 
 
 def _choose_roots(changes: Sequence[_FileChange], mounts: Collection[str]) -> list[_FileChange]:

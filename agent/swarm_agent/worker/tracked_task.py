@@ -10,6 +10,7 @@ import asyncio
 import itertools
 import logging
 import math
+import time
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -124,6 +125,7 @@ class TrackedTask:
         self.listeners = ListenerWatch()
         self.awaited_since = math.inf  # monotonic; when the wait for its routed ports began
         self.started_at = -math.inf  # monotonic; when this process started its container
+        self.tracked_since = self.searched_at = time.monotonic()  # the latter: for data outside its mounts
         self.earlier_start = ""  # the last start of its container under an earlier task, by the engine's clock
         self.first_probe = 0  # nanoseconds after which Compose would first have run its health check
         self.knows_notes = False  # those of its data; `setup` follows from them
@@ -223,11 +225,13 @@ class TrackedTask:
     def report(self, decision: Decision, written: Sequence[str] = ()) -> None:
         status = TaskStatus(timestamp=times.now(), state=decision.state, message=decision.message, err=decision.err)
         if decision.state.rank >= TaskState.STARTING.rank:
+            kept = self.task.keeps_container
             status = msgspec.structs.replace(
                 status,
                 container_status=self.view.status() if self.view else self.status.container_status,
                 port_status=PortStatus(ports=list(self.view.ports) if self.view else []),
                 written=list(written),
+                own_data=self.status.own_data if self.status.container_status or not kept else self.task.kept_data,
                 end=self._observe_end(decision),
                 start=self.listeners.record or self.status.start,
             )

@@ -25,6 +25,7 @@ from swarm_agent.images.references import image_reference
 from swarm_agent.images.sharing import ImageSharing
 from swarm_agent.model.objects import Node, NodeDescription, Task
 from swarm_agent.model.service.container_labels import LOG_PROBE, believed
+from swarm_agent.model.service.extensions import follows_compose
 from swarm_agent.model.session import Assignments, TaskStatusUpdate
 from swarm_agent.model.specs import Platform
 from swarm_agent.model.states import TaskState
@@ -34,6 +35,7 @@ from swarm_agent.system.background import end, is_set_within, spawn
 from swarm_agent.system.engine import EngineError, EngineGone
 from swarm_agent.volumes.local_volumes import LocalVolumes
 
+from . import own_files
 from .container_config import NODE_ID_LABEL, TASK_ID_LABEL, TASK_LABEL, host_ports
 from .content import ContentCopies
 from .data_notes import DataNotes
@@ -160,6 +162,7 @@ class Worker:
         spawn(self._loops, self._save_loop(), "worker state file")
         spawn(self._loops, self._follow(), "engine events")
         spawn(self._loops, self._watch_writes(), "writes to content")
+        spawn(self._loops, self._watch_own_data(), "data outside of mounts")
         spawn(self._loops, self._remove_readers(), "readers of content")
         if not self.engine_is_late:
             await is_set_within(self._first_inspection, START_SECONDS)
@@ -309,6 +312,16 @@ class Worker:
         runners = [self._runners[task_id] for task_id in task_ids if task_id in self._runners]
         return {runner.task.id: await runner.notice_own_data() for runner in runners}
 
+    async def search_for_data(self, *, is_due_only: bool = False) -> None:
+        """Let the leader know which containers of projects have data, before this host may be gone."""
+        for runner in [it for it in self._runners.values() if follows_compose(it.task.service_labels)]:
+            is_due = own_files.is_search_due(runner.tracked_since, runner.searched_at, time.monotonic())
+            is_unknown = runner.status.state is TaskState.RUNNING and not runner.status.own_data
+            if is_unknown and not runner.task.job_iteration and (is_due or not is_due_only):
+                runner.searched_at = time.monotonic()
+                with contextlib.suppress(EngineError):
+                    await runner.notice_own_data()
+
     def _needing_content(self) -> list[Task]:
         """A job's completed task counts, because the job may run again."""
         return [runner.task for runner in self._runners.values() if not runner.unwanted]
@@ -334,6 +347,11 @@ class Worker:
                     with contextlib.suppress(EngineGone):
                         await runner.notice_writes()
             spent = min(time.monotonic() - began, WRITES_SECONDS)
+
+    async def _watch_own_data(self) -> None:
+        while True:
+            await asyncio.sleep(own_files.FIRST_SEARCH)
+            await self.search_for_data(is_due_only=True)
 
     def _changed(self, runner: TrackedTask) -> None:
         if not self._dirty:

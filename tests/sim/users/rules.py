@@ -234,6 +234,8 @@ class StackRules:
             lost &= {"/"}  # only visitors find another page, and only one that has worked for them
         if not act.before.has_all_hosts or has_stuck_migration(act.before):
             lost &= act.before.pages  # it is allowed to deploy during an outage
+        if act.after.cut_off.keys() - {"worker"}:  # the site has just lost a host, and nobody can know that yet
+            return
         rule = 6 if self._has_failed else 1
         require(not lost, rule, "exit code 0, but the site is worse", sorted(lost))
 

@@ -20,14 +20,14 @@ def started(service, ports=(), mode="s_default", **more):
 
 
 def test_each_lasting_port_is_asked_by_each_name_and_only_web_ports_get_a_request(tmp_path):
-    app, db = {"ports": ["8080:80", "53:53/udp", "514:514/udp"]}, {"networks": {"default": {"aliases": ["store"]}}}
-    containers = started("app", ["8080:80/tcp", "53:53/udp", "514:514/udp", "81:81/tcp"]), started("db")
+    app, db = {"ports": ["8080:2368", "53:53/udp", "514:514/udp"]}, {"networks": {"default": {"aliases": ["store"]}}}
+    containers = started("app", ["8080:2368/tcp", "53:53/udp", "514:514/udp", "81:81/tcp"]), started("db")
     plan, desired = Planned(tmp_path, app, *containers, beside={"db": db}).plan, desire(tmp_path, app, db=db)
-    ports = {"app1": [80], "db1": [5432, 40000]}
+    ports = {"app1": [2368], "db1": [5432, 40000]}
     assert set(answers.list_questions(project_of(*containers), ports, "192.0.2.1", desired, plan)) == {
         ("app", "", "192.0.2.1", 8080, "http"),
         ("app", "", "192.0.2.1", 53, "dns"),
-        *(("app", "db", name, 80, "http") for name in ("app", "s-app-1")),
+        *(("app", "db", name, 2368, "http") for name in ("app", "s-app-1")),
         *(("db", "app", name, 5432, "tcp") for name in ("db", "s-db-1", "store")),
     }
 

@@ -208,6 +208,21 @@ def test_a_task_waits_for_the_failed_host_that_has_its_data():
     assert (w.task(task).node_id, w.task(task).status.state) == ("a", TaskState.ASSIGNED)
 
 
+@pytest.mark.parametrize(
+    ("data", "availability", "waits"), [(["/a.db"], "active", True), (["/a.db"], "drain", False), ([], "active", False)]
+)
+def test_a_task_waits_for_the_host_whose_container_has_its_data(data, availability, waits):
+    keeper = scheduler_world.node("a")
+    keeper = replace(keeper, spec=replace(keeper.spec, availability=availability))
+    w = scheduler_world.World(replace(keeper, status=replace(keeper.status, state="down")), scheduler_world.node("b"))
+    w.put(task := replace(scheduler_world.task(), kept_from="earlier", kept_on="a", kept_data=data))
+    w.plan()
+    assert ("its container on a has /a.db" in w.task(task).status.err) == waits
+    w.put(keeper)
+    w.plan()
+    assert w.task(task).node_id == ("a" if waits else "b")
+
+
 @pytest.mark.parametrize(("fault", "on_a"), [(Fault(check="firewall"), 0), (replace(DISK, untested=True), 2)])
 def test_a_flushed_firewall_makes_a_host_the_last_choice_and_an_untested_disk_does_not(fault, on_a):
     w = scheduler_world.World(scheduler_world.node("a", faults=[fault]), scheduler_world.node("b"))

@@ -3,7 +3,7 @@
 Compose keeps a container, and so its own files, through a crash, a restart, a stop and a reboot. A task never restarts.
 So the next task of a Compose service's slot names the container of the last one, if both have the same spec. The
 scheduler prefers that node, and the host then starts that container (worker/kept_container.py). On another node, the
-task gets a new container.
+task gets a new container. So a task waits for a node that is away, if its container is known to have data.
 """
 
 from __future__ import annotations
@@ -58,7 +58,8 @@ def name_container(service: Service, task: Task, slot: Iterable[Task]) -> Task:
         return task
     is_current = task.spec_version == service.spec_version
     is_same = _fits(service, last) if is_current else task.spec_version == last.spec_version
-    return replace(task, kept_from=last.files_id, kept_on=last.node_id) if is_same else task
+    data = last.kept_data if last.keeps_container and not last.container_id else last.status.own_data
+    return replace(task, kept_from=last.files_id, kept_on=last.node_id, kept_data=data) if is_same else task
 
 
 def is_stopped(service: Service, tasks: Iterable[Task]) -> bool:

@@ -36,6 +36,8 @@ from swarm_agent.model.stack.releases import Release
 from swarm_agent.model.stack.site_checks import Baseline
 from swarm_agent.store.view import Change, Reader
 
+from .site_starts import has_outage_ended
+
 
 def compute_orders(view: Reader, node: Node) -> AnswerCheckOrders | None:
     """Return what a router must probe and hold back; None for any other node."""
@@ -132,15 +134,18 @@ def list_site_orders(view: Reader, entry: Deployment) -> list[AnswerCheckOrder]:
     services = [service for service in served if _is_part_of_site(view, service)]
     services.sort(key=lambda service: service.spec.name)
     routes, question, orders = _list_routes(view, services), entry.site.question, []
+    baseline = entry.baseline
+    if baseline and any(it.reply.failures for it in baseline.answers) and has_outage_ended(view, entry):
+        baseline = replace(baseline, answers=[it for it in baseline.answers if not it.reply.failures])
     for service in services:
         probes, tasks = list_probes(service), _list_live_tasks(view, service.id)
         # Replies name their probe by its index, so other probes need another id.
         id_ = f"{service.id}@{entry.id}/{question.phase}/{question.round}/{zlib.crc32(encode((probes, question)))}"
         order = AnswerCheckOrder(id_, service.id, probes, counts=True, of_site=True)
-        if entry.baseline is None:
+        if baseline is None:
             orders.append(replace(order, old=tasks, old_probes=probes, old_routes=routes))
         else:
-            orders.append(_add_baseline(replace(order, new=tasks, routes=routes), entry.baseline))
+            orders.append(_add_baseline(replace(order, new=tasks, routes=routes), baseline))
     return orders
 
 

@@ -1,4 +1,4 @@
-"""Decides for how long a proxy may answer that its backend is not there (pure).
+"""Decides for how long a proxy may answer that its backend is not there, and whether an outage has ended (pure).
 
 Only a backend that is still starting excuses that. Its task is new, and nothing says when it has started: a task with a
 health check runs only once it is healthy, and the cluster probes a routed service itself.
@@ -9,16 +9,20 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 
 from swarm_agent.manager import history
+from swarm_agent.manager.ends.causes import find_cause
 from swarm_agent.manager.orchestrator.answer_checks import is_being_checked
 from swarm_agent.manager.orchestrator.tasks import created_ns
 from swarm_agent.manager.orchestrator.verdicts import PATIENCE, WARM_UP, read_start_seconds
-from swarm_agent.manager.predicates import has_ended, is_live
+from swarm_agent.manager.predicates import has_ended, is_live, is_running
 from swarm_agent.model.objects import Service, Task
 from swarm_agent.model.routing.routes import HOST
+from swarm_agent.model.service.ends import EndCause
 from swarm_agent.model.service.extensions import START_WITHIN, dependencies
 from swarm_agent.model.stack.deployments import Deployment
-from swarm_agent.model.times import parse_rfc3339
+from swarm_agent.model.times import parse_rfc3339, seconds_between
 from swarm_agent.store.view import Reader
+
+_OF_HOSTS = (EndCause.HOST_LOST, EndCause.ENGINE_LOST, EndCause.ENGINE_SILENT, EndCause.REBOOT)
 
 
 def list_new_tasks(view: Reader, entry: Deployment) -> list[Task]:
@@ -27,6 +31,23 @@ def list_new_tasks(view: Reader, entry: Deployment) -> list[Task]:
     lasting = [service for service in history.services_of(view, entry.stack) if service.job_status is None]
     tasks = (task for service in lasting for task in view.find(Task, service_id=service.id))
     return [task for task in tasks if is_live(task) and not has_ended(task) and created_ns(task) >= began]
+
+
+def has_outage_ended(view: Reader, entry: Deployment) -> bool:
+    """Return whether all tasks run, and one has come back from a failure of its host since the deployment began.
+
+    The site may then have failed only for that reason, which does not excuse the new version."""
+    lasting = [service for service in history.services_of(view, entry.stack) if service.job_status is None]
+    tasks = [task for service in lasting for task in view.find(Task, service_id=service.id)]
+    live = [task for task in tasks if is_live(task) and not has_ended(task)]
+    if not all(map(is_running, live)):
+        return False
+    for task in (it for it in live if seconds_between(entry.created_at, it.status.timestamp) > -WARM_UP):
+        earlier = (it for it in tasks if (it.service_id, it.slot) == (task.service_id, task.slot) and it is not task)
+        last = max(filter(find_cause, earlier), key=created_ns, default=None)
+        if last is not None and find_cause(last) in _OF_HOSTS:
+            return True
+    return False
 
 
 def choose_start_seconds(view: Reader, entry: Deployment) -> float:

@@ -33,7 +33,7 @@ from swarm_agent.store.view import Change
 from swarm_client.rules.reasons import FOR_NODE
 
 from . import generic_resources
-from .filters import Demand, explain, objections
+from .filters import Demand, Filter, explain, objections
 from .homes import Homes
 from .node_set import FailureKey, NodeInfo, NodeSet, failure_key
 from .pins import CoreLedger, Pin, StoreLedger, pin_of
@@ -150,7 +150,7 @@ class SchedulerCore:
                 decisions.append(self._assign(task, keeper, demand, ASSIGNED, stamp))
             elif (home := next(fitting, None)) is not None:
                 decisions.append(self._assign(task, home, demand, ASSIGNED, stamp))
-            elif reason := _why_home_refuses(homes, demand):
+            elif reason := _why_home_refuses(homes, demand) or _why_keeper_is_awaited(task, keeper, demand):
                 decisions += self._block([task], reason, stamp)
             else:
                 free.append(task)
@@ -197,6 +197,16 @@ def _why_home_refuses(homes: Iterable[NodeInfo], demand: Demand) -> str:
         if demand.refuses(NodeInfo(replace(info.node, faults=[]))) is None:
             return f"its data is on {info.node.description.hostname}, but {refusals(info.node)[0]}"
     return ""
+
+
+def _why_keeper_is_awaited(task: Task, keeper: NodeInfo | None, demand: Demand) -> str:
+    """Why a task waits for the node whose container has its data. A drain has asked about that data."""
+    if keeper is None or not task.kept_data or keeper.node.spec.availability == "drain":
+        return ""
+    if demand.refuses(keeper) not in (Filter.READY, Filter.RESOURCES):
+        return ""
+    place = f"its container on {keeper.node.display_name} has {task.kept_data[0]}"
+    return f"{place}, but that host cannot run it now; `swarm restart --fresh` starts it without that data"
 
 
 def _is_due(task: Task) -> bool:

@@ -20,7 +20,7 @@ from .project import Container, Project
 ANSWER = Kind(
     "move-answer",
     Severity.CONSENT,
-    "`SERVICE:PORT`",
+    "`SERVICE:PORT`, or the service",
     "A port has answered under Compose, and does not in the stack. Without consent, the move goes back.",
 )
 SILENT, OPEN = 0, 1  # the agent's results beside an HTTP status
@@ -41,8 +41,10 @@ class Question(NamedTuple):
     protocol: str  # tcp, http or dns
 
     @property
-    def finding(self) -> Finding:
-        return Finding(ANSWER, f"{self.service}:{self.port}", f"port {self.port} of {self.service} need not answer")
+    def findings(self) -> tuple[Finding, Finding]:
+        """The consent for this port, and that for a service whose ports change with each start."""
+        port = Finding(ANSWER, f"{self.service}:{self.port}", f"port {self.port} of {self.service} need not answer")
+        return port, Finding(ANSWER, self.service, f"no port of {self.service} needs to answer")
 
 
 def list_questions(
@@ -74,7 +76,10 @@ def _spell_port(question: Question) -> tuple[int, str]:
 
 def _choose_tcp_protocol(container: Container, port: int) -> str:
     check = " ".join(read(container.inspected, "Config.Healthcheck.Test") or ())
-    is_http = any(port in ports for ports in _HTTP_PORTS) or re.search(rf"http://[^\s/]+:{port}\b", check)
+    bindings = (read(container.inspected, "HostConfig.PortBindings") or {}).get(f"{port}/tcp") or ()
+    numbers = [port, *(int(it["HostPort"]) for it in bindings if it["HostPort"].isdecimal())]
+    is_usual = any(number in ports for number in numbers for ports in _HTTP_PORTS)
+    is_http = is_usual or re.search(rf"http://[^\s/]+:{port}\b", check)
     return "http" if is_http else "tcp"
 
 

@@ -102,8 +102,8 @@ class Move:
     def _choose_answers(self, consent: Consent) -> dict[Question, int]:
         """Return the answers that the user does not do without."""
         answers = self._read_answers()
-        consent.apply(it.finding for it in answers if consent.covers(it.finding))
-        return {question: result for question, result in answers.items() if not consent.covers(question.finding)}
+        consent.apply(filter(consent.covers, (finding for question in answers for finding in question.findings)))
+        return {it: result for it, result in answers.items() if not any(map(consent.covers, it.findings))}
 
     def _note_intent(self, state: State, plan: Plan, lock: Lock) -> None:
         created = self.data.copies.keys() - state.managed_names - self.project.host_volumes

@@ -77,6 +77,6 @@ def require_answers(
             tell(f"Waiting: {describe_loss(first, before[first], missing[first])}.")
     lines = [f"  {describe_loss(it, before[it], result)}" for it, result in missing.items()]
     rest = [f"  and {len(lines) - MOST_NAMED} more"] if lines[MOST_NAMED:] else []
-    options = " ".join(dict.fromkeys(f"--allow {shlex.quote(it.finding.words)}" for it in missing))
+    options = " ".join(dict.fromkeys(f"--allow {shlex.quote(it.findings[0].words)}" for it in missing))
     advice = f"`swarm logs` shows the tasks' output. If this is intended, add {options} (allow in Ansible)."
     raise ClientError("\n".join(["the stack does not answer as Compose did:", *lines[:MOST_NAMED], *rest, advice]))

@@ -102,7 +102,7 @@ class Server(deploying.RemoteProject):
         return {f"{it['Kind']}:{it['Subject']}" for it in stops} - {f"move:{self.folder.name}"}
 
     def list_reserved(self):
-        return sorted(self.manager.engine("ps --filter label=swarm.volumes.reserved --format {{.Names}}").lines)
+        return sorted(self.manager.engine("ps -a --filter label=swarm.volumes.reserved --format {{.Names}}").lines)
 
 
 @pytest.fixture(scope="module")

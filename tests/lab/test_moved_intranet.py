@@ -105,6 +105,7 @@ def test_a_move_that_loses_an_answer_goes_back_to_compose(intranet):
     said = intranet.type(f"{MOVE} --allow move-file:unbound:/unbound.conf --timeout 60 2>&1", code=1)
     assert ":18053/udp of dnsmasq answered the server under Compose, and now does not answer" in said
     assert "--allow move-answer:dnsmasq:18053" in said and "The Compose project runs as before." in said
+    assert "outside of mounts is NOT in intranet-notes-1." in said
     shutil.copytree(ROOT / "tests" / "lab" / "intranet", intranet.folder, dirs_exist_ok=True)
 
 

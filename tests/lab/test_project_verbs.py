@@ -76,7 +76,7 @@ def test_ps_and_logs_cover_all_hosts_and_follow_a_restart(shop):
     assert shop.type("swarm logs --until 1h") == ""
     with shop.started("exec swarm logs -f") as following:
         before = [following.stdout.readline() for _ in lines]
-        shop.type("swarm restart")
+        shop.type("swarm restart --fresh")
         after = [following.stdout.readline() for _ in lines]
         os.killpg(following.pid, signal.SIGINT)
         assert (following.stdout.read(), following.stderr.read(), following.wait()) == ("", "", 130)

@@ -54,4 +54,4 @@ def test_a_follower_that_falls_behind_names_each_line_that_it_has_missed(shop):
 def test_explain_has_the_output_of_a_failed_health_check(shop):
     shop.inside("web", "touch /tmp/sick")
     eventually(lambda: "[health check] db refused" in shop.type("swarm explain web"), every=2)
-    eventually(lambda: shop.running("web"))
+    shop.type("swarm restart --fresh web")

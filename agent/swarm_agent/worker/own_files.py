@@ -35,6 +35,7 @@ _SQLITE = b"SQLite format 3\0"
 _DATABASE = re.compile(r".*(\.(sqlite3?|db|duckdb|rdb|aof|mdb)|/(PG_VERSION|ibdata1|WiredTiger|wal/\d{8}))")
 _TEMPORARY = re.compile(
     r"/(tmp|run|dev|var/(tmp|run|log|lock|lib/(apt|dpkg)))(/.*)?|.*/(\.?cache|__pycache__|\.npm|logs?)(/.*)?|.*\.(log|pid)"
+    r"|(/usr)?/sbin/docker-init|.*/\.(ash|bash)_history"
 )
 _OF_SYSTEM = ("/etc", "/usr/lib", "/usr/share")  # programs compile settings there, such as Postfix's aliases.db
 

@@ -13,7 +13,7 @@ from swarm_client.api.reading import Access
 from swarm_client.api.schema import Beginning
 from swarm_client.deploy.changes import Plan
 from swarm_client.deploy.data import writes
-from swarm_client.deploy.deployed import keeps_container, read_deployed
+from swarm_client.deploy.deployed import read_deployed
 from swarm_client.deploy.outcome import Outcome
 from swarm_client.deploy.reviewing import settle_findings
 from swarm_client.deploy.rollout.following import ADJUST, Follower, Order, ReleaseFailed, plan_again_if_overtaken
@@ -58,8 +58,7 @@ class Changing:
 
     def settle(self, plan: Plan, *, keeps_containers: bool = False) -> None:
         """Check what tasks have written, and apply the user's consent to all findings."""
-        kept = {short for short, change in plan.services.items() if keeps_containers and keeps_container(change.spec)}
-        plan.findings += (it for it in writes.check_writes(self.state, plan) if it.subject not in kept)
+        plan.findings += (writes.check_restart if keeps_containers else writes.check_writes)(self.state, plan)
         warnings = self._follower.outcome.warnings
         try:
             settle_findings(self._client, plan, self.consent, warnings)

@@ -142,6 +142,7 @@ class Cluster(volume_world.World):
         """All managers share one store, because raft has a simulation of its own."""
         node = ManagerNode(kit.Manager(self.store, node_id=host.node_id), "active", host.node_id, "192.0.2.1")
         node.image_upkeep = SimpleNamespace(way_of=lambda _image: None, note=lambda _note: asyncio.sleep(0))
+        node.worker = SimpleNamespace(find_own_data=lambda _tasks: asyncio.sleep(0, {}))
         engine = EngineClient(host.name)
         door = self.doors[host.name] = SimulatedDoor(node, engine, None)
         door.engines, door.host = self._engines, host

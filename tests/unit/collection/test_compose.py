@@ -237,7 +237,7 @@ def test_files_and_name_are_found_as_compose_finds_them(folder):
     folder.write("My App/.env", "TAG=1")
     assert found() == ("myapp", "w:1", {"tool": ["debug"]})
     folder.write("My App/.env", "TAG=1\nCOMPOSE_PROJECT_NAME=shop\nCOMPOSE_PROFILES=debug")
-    assert found(TAG="2") == ("shop", "w:2", [])
+    assert found(TAG="2") == ("shop", "w:2", {})
 
 
 # --- stack files and Compose projects alike --------------------------------------------------------------------------

@@ -37,6 +37,7 @@ async def test_a_service_with_a_fixed_address_is_updated_stop_first(shop):
         ({"dns": fixed("172.30.0.2", deploy={"mode": "global"})}, "run one replica"),
         ({"dns": fixed("172.30.0.2", deploy={"update_config": {"order": "start-first"}})}, "stop-first"),
         ({"dns": fixed("172.30.0.2"), "subnet": ""}, "needs a network with a subnet"),
+        ({f"s{n}": fixed(f"172.30.0.{n}") for n in (2, 3, 4)} | {"subnet": "172.30.0.0/29"}, "at least 10 addresses"),
         ({"dns": fixed("172.31.0.2")}, "is not an address in the subnet"),
         ({"dns": fixed("172.30.0.255")}, "is not an address in the subnet"),
         ({"dns": fixed("dns")}, "is not an address in the subnet"),

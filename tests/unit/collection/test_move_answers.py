@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from swarm_client.compose.nodes import ComposeError
 from swarm_client.deploy.moving import answers, sidecars
 from swarm_client.deploy.moving.answers import OPEN, SILENT
 
@@ -42,6 +43,12 @@ def test_each_lasting_port_is_asked_by_each_name_and_only_web_ports_get_a_reques
 )
 def test_only_a_worse_answer_fails_the_move(before, now, is_worse):
     assert answers.is_worse(before, now) == is_worse
+
+
+@pytest.mark.parametrize(("capabilities", "advice"), [([], "by name"), (["NET_ADMIN"], "bypass the other one's VPN")])
+def test_our_advice_takes_no_service_out_of_its_tunnel(tmp_path, capabilities, advice):
+    with pytest.raises(ComposeError, match=advice):
+        desire(tmp_path, {"cap_add": capabilities}, client={"network_mode": "service:app"})
 
 
 @pytest.mark.parametrize(("url", "left"), [("http://app:80", []), ("http://app:81", ["move-variable:proxy.URL"])])

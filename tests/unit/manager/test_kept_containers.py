@@ -4,7 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from swarm_agent.manager.orchestrator.kept_containers import is_awaited, is_restarted, name_container
-from swarm_agent.model.objects import ContainerStatus, Service, Task, TaskStatus, Version
+from swarm_agent.model.objects import ContainerStatus, Service, Task, TaskStatus, UpdateStatus, Version
 from swarm_agent.model.specs import ContainerSpec, ServiceSpec, TaskSpec
 from swarm_agent.model.states import TaskState as S
 
@@ -35,6 +35,14 @@ def test_only_a_task_with_the_same_settings_keeps_the_container():
     restarted = replace(FORCED, restart=1)
     assert [find_kept(it, task(1)) for it in (SERVICE, restarted, FORCED, CHANGED)] == ["t1", "t1", "", ""]
     assert [is_restarted(it, task(1)) for it in (SERVICE, restarted, FORCED)] == [False, True, False]
+
+
+def test_a_rollback_returns_to_the_container_from_before():
+    returning = replace(SERVICE, update_status=UpdateStatus(state="rollback_started"))
+    failed = task(2, spec=CHANGED.spec.task_template)
+    assert [find_kept(it, task(1), failed) for it in (returning, SERVICE)] == ["t1", ""]
+    restarted = task(2, spec=FORCED.spec.task_template, kept_from="t1", kept_on="n1")
+    assert find_kept(replace(returning, restart=1), restarted) == "t1"
 
 
 @pytest.mark.parametrize(

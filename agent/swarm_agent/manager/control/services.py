@@ -143,6 +143,8 @@ def update_service(
         volume_rules.release_local_volumes(tx, spec, service.spec)
         is_unproven = update_state(service) in _UNFINISHED or _has_continued_in_vain(tx, service)
         changed = with_new_spec(service, spec, tx.now, keeps_previous=keeps_previous and is_unproven)
+        if spec.task_template.force_update > service.spec.task_template.force_update:
+            changed = replace(changed, restart=0)  # a restart that was rolled back may have had this number
     previews.check_write(tx, changed, service)
     check_dependencies(tx, changed.spec, service.spec)
     routes.check_service(tx, changed.spec, service, shares_routes=shares_routes)

@@ -12,7 +12,7 @@ from collections.abc import Iterable
 
 from msgspec.structs import replace
 
-from swarm_agent.manager.predicates import Mode, has_ended, is_live, mode_of
+from swarm_agent.manager.predicates import Mode, UpdatePhase, has_ended, is_live, mode_of, update_state
 from swarm_agent.model.levels import V0_11
 from swarm_agent.model.objects import FeatureLevel, Service, Task
 from swarm_agent.model.service.extensions import follows_compose
@@ -30,14 +30,15 @@ def keeps_containers(view: Reader, service: Service) -> bool:
 
 
 def is_restarted(service: Service, task: Task) -> bool:
-    """Return whether only `swarm restart` has made the task outdated."""
-    return service.restart > task.spec.force_update and _fits(service, task)
+    """Return whether only `swarm restart`, or its rollback, has made the task outdated."""
+    return task.spec.force_update != service.spec.task_template.force_update and _fits(service, task)
 
 
 def _fits(service: Service, task: Task) -> bool:
     """Return whether the task's container is the one that the service asks for."""
     wanted = service.spec.task_template
-    forced = wanted.force_update if service.restart == wanted.force_update else task.spec.force_update
+    is_restart = 0 < service.restart in (wanted.force_update, task.spec.force_update)
+    forced = wanted.force_update if is_restart else task.spec.force_update
     spec = replace(task.spec, force_update=forced, placement=wanted.placement)
     return not is_dirty(service, replace(task, spec=spec, registry_auth=service.registry_auth), None)
 
@@ -53,7 +54,10 @@ def _may_have_container(task: Task) -> bool:
 
 def name_container(service: Service, task: Task, slot: Iterable[Task]) -> Task:
     """Return the new task with the container that it keeps, if any. `slot` has the earlier tasks, also removed ones."""
-    last = max((it for it in slot if it.container_id or _may_have_container(it)), key=age_order, default=None)
+    holders = [it for it in slot if it.container_id or _may_have_container(it)]
+    if update_state(service) == UpdatePhase.ROLLBACK_STARTED:  # the failed version has had containers of its own
+        holders = [it for it in holders if _fits(service, it)]
+    last = max(holders, key=age_order, default=None)
     if last is None or (is_live(last) and not has_ended(last)) or task.cause == Cause.REBALANCE:
         return task
     is_current = task.spec_version == service.spec_version

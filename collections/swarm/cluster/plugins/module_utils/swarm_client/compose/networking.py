@@ -9,7 +9,7 @@ from ..resources.publications import ADDRESSES, BOUND_PORTS
 from ..resources.routes import HOST_LABEL
 from ..rules import ipv6_ports
 from ..rules.route_labels import ROUTED_PORT
-from ..rules.subnets import FIXED_ADDRESS
+from ..rules.subnets import FIXED_ADDRESS, may_route
 from .nodes import Node
 from .objects import Objects
 from .short_syntax import parse_port_range
@@ -17,15 +17,24 @@ from .short_syntax import parse_port_range
 _EVERYWHERE = (None, "0.0.0.0", "::")
 
 
+_BY_NAME = (
+    "put both services on one network, give each its own ports, and let them reach each other by name instead of "
+    "localhost"
+)
+_IN_TUNNEL = (
+    "without it, this service's traffic would bypass the other one's VPN or firewall. Run both programs in one "
+    "container, or keep these services under Compose"
+)
+
+
 def translate_networks(name: str, service: Node, objects: Objects) -> list[Json]:
     """Return a service's networks. Its name is an alias on each."""
     mode = service["network_mode"]
     if mode and mode.value != "default":
         if mode.value not in ("host", "none", "bridge"):
-            raise mode.make_error(
-                "tasks cannot share a network namespace; put both services on one network, give each its own ports, "
-                "and let them reach each other by name instead of localhost"
-            )
+            owner = objects.project.document["services"][mode.value.removeprefix("service:")]
+            advice = _IN_TUNNEL if may_route(owner.get("cap_add"), owner.get("privileged")) else _BY_NAME
+            raise mode.make_error(f"tasks cannot share a network namespace; {advice}")
         if service["networks"]:
             raise mode.make_error("a service cannot have both network_mode and networks; remove one")
         return [] if mode.value == "bridge" else [{"name": mode.value, "aliases": [], "driver_opts": None}]

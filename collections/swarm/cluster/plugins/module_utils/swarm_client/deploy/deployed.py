@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from dataclasses import replace
 
 from ..api.objects import list_blobs, list_networks, list_tasks
-from ..api.parts import container_of, labels_of, runs_as_job
+from ..api.parts import container_of, labels_of
 from ..api.reading import Access
 from ..api.schema import Service, ServiceSpec
 from ..resources import history
@@ -14,7 +14,7 @@ from ..resources.stack import KINDS
 from . import progress
 from .changes import DEPENDENCY, DeclareService, Plan, Remove
 from .data import folder_reading
-from .desired import COMPOSE_LABEL, DEPENDS_ON, RUN_OF, RUN_STACK
+from .desired import DEPENDS_ON, RUN_OF, RUN_STACK
 from .graphs import parse_dependencies, sort_needs
 from .plan.objects import is_backup_password, list_removals
 from .plan.services import force_new_tasks
@@ -89,11 +89,6 @@ def is_one_shot(service: Service, state: State) -> bool:
 def find_failed_services(state: State) -> set[str]:
     outcomes = {name: progress.judge_outcome(it, state.list_tasks(it)) for name, it in state.services.items()}
     return {state.to_short_name(name) for name, outcome in outcomes.items() if outcome == progress.FAILED}
-
-
-def keeps_container(spec: ServiceSpec) -> bool:
-    """Return whether the service's tasks can start a container again, as after a restart or a stop."""
-    return labels_of(spec).get(COMPOSE_LABEL) == "true" and not runs_as_job(spec)
 
 
 def plan_restart(state: State, names: Iterable[str]) -> Plan:

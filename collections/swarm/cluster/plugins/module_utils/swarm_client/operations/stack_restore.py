@@ -17,7 +17,7 @@ from ..api import caller
 from ..api.errors import ClientError
 from ..api.parts import container_of
 from ..api.reading import Access
-from ..api.schema import ProjectBackup, ProjectBackups, ReleaseReport
+from ..api.schema import ProjectBackup, ProjectBackups, ReleaseReport, ReleaseTerms
 from ..deploy.changes import Plan
 from ..deploy.checks.databases import DATABASE
 from ..deploy.checks.variables import review_rollback
@@ -75,12 +75,13 @@ class StackRestore:
         plan = plan_restart(state, [*(stop.name for stop in restore.stops), *migrations]) if restore.stops else Plan()
         plan.changes[:] = [replace(change, spec=without_stop(change.spec)) for change in plan.services.values()]
         plan.confidential, outcome.plan = self._read_values(), plan
-        plan.findings += [*_check_newer_data(state, self.backup, version), *writes.check_writes(state, plan)]
+        plan.findings += [*_check_newer_data(state, self.backup, version), *writes.check_restart(state, plan)]
         try:
             settle_findings(client, plan, self._consent, outcome.warnings)
         except ClientError as refusal:
             raise ClientError(f"{refusal}\nnothing was changed") from None
-        self._order = Order(RESTORE, state, plan, {"Timeout": self._timeout}, None, self._digest, restore.list_steps())
+        terms = ReleaseTerms(Timeout=self._timeout, KeepsContainers=True)
+        self._order = Order(RESTORE, state, plan, terms, None, self._digest, restore.list_steps())
         self.migrations = [state.to_short_name(name) for name in migrations if restore.stops]
         return [*restore.describe(), *_describe_code(state, self.backup, version, self.migrations)]
 
@@ -111,7 +112,7 @@ class StackRestore:
 
     def submit(self) -> ReleaseReport:
         """Hand the checked plan to the cluster, and return at once."""
-        return self._follower.submit(self._order, self._make_services())[0]
+        return self._follower.submit(replace(self._order, digest=""), self._make_services())[0]
 
     def run(self) -> None:
         """Hand the checked plan to the cluster, and wait until the services run on the restored data."""

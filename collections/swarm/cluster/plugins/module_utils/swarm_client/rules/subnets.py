@@ -5,7 +5,7 @@ from __future__ import annotations
 import bisect
 import functools
 import ipaddress
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterable, Sequence
 
 WIDEST = 8
 """The shortest prefix that says something about a range. VPNs replace the default route with two /1 routes."""
@@ -65,3 +65,9 @@ def _search_pools(pools: Sequence[ipaddress.IPv4Network], size: int, taken: Sequ
             if candidate <= int(pool.broadcast_address):
                 return f"{ipaddress.IPv4Address(candidate)}/{prefix}"
     return None
+
+
+def may_route(capabilities: Iterable[str] | None, is_privileged: bool | None) -> bool:
+    """Return whether a container can send the traffic of its network namespace through a tunnel."""
+    added = {name.upper().removeprefix("CAP_") for name in capabilities or ()}
+    return bool(is_privileged or added & {"NET_ADMIN", "ALL"})

@@ -6,11 +6,13 @@ import posixpath
 import shlex
 from collections.abc import Iterator, Mapping
 
-from ...api.parts import replicas_of, spec_of, template_of
-from ...api.schema import Mount, Service, Task, TaskSpec
+from ...api.parts import labels_of, replicas_of, runs_as_job, spec_of, template_of
+from ...api.schema import Mount, Service, ServiceSpec, Task, TaskSpec
 from ...rules.findings import Finding, Kind, Severity
 from ...rules.folders import SCRATCH, is_in_scratch, is_inside
+from ...rules.words import join_names
 from ..changes import DeclareService, Plan
+from ..desired import COMPOSE_LABEL
 from ..state import State, list_mounts
 from .kept_folders import FOLDER
 from .project_folders import CONTENT, MERGED, read_mount_labels
@@ -30,10 +32,32 @@ def list_writable_content(template: TaskSpec | None) -> list[Mount]:
     return [it for it in list_task_mounts(template) if it.get("Type") == CONTENT and not it.get("ReadOnly")]
 
 
+def _keeps_container(spec: ServiceSpec) -> bool:
+    """Return whether the service's tasks can start a container again, as after a restart or a stop."""
+    return labels_of(spec).get(COMPOSE_LABEL) == "true" and not runs_as_job(spec)
+
+
 def _ends_tasks(change: DeclareService) -> bool:
     old, new = spec_of(change.current), change.spec
     is_smaller = (replicas_of(new) or 0) < (replicas_of(old) or 0)
     return is_smaller or template_of(old) != template_of(new) or old.get("EndpointSpec") != new.get("EndpointSpec")
+
+
+def _warn_of_own_data(state: State, plan: Plan) -> Iterator[Finding]:
+    """Name the data outside of mounts that new containers would lack. Compose drops it too."""
+    for change in (it for it in plan.services.values() if it.current is not None):
+        old, new = (dict(template_of(spec), Placement=None) for spec in (spec_of(change.current), change.spec))
+        running = (it for it in state.list_tasks(state.services[change.name]) if it["Status"]["State"] == "running")
+        if old != new and (paths := sorted({path for it in running for path in it["Status"].get("OwnData", ())})):
+            fact = f"service {change.name} gets a new container, without {join_names(paths)}"
+            remedy = f"Data needs a volume; list temporary files in the label {SCRATCH}."
+            yield Finding(WRITES, change.short, fact, remedy).to_warning()
+
+
+def check_restart(state: State, plan: Plan) -> Iterator[Finding]:
+    """Like `check_writes`, for a release that starts the same containers again where it can."""
+    kept = {short for short, change in plan.services.items() if _keeps_container(change.spec)}
+    return (it for it in check_writes(state, plan) if it.subject not in kept)
 
 
 def check_writes(state: State, plan: Plan) -> Iterator[Finding]:
@@ -43,6 +67,7 @@ def check_writes(state: State, plan: Plan) -> Iterator[Finding]:
     for name in sorted(ending & state.services.keys()) if state.written else ():
         if text := describe_loss(name, state.list_tasks(state.services[name]), state.written, name in takeovers):
             yield Finding(WRITES, state.to_short_name(name), text)
+    yield from _warn_of_own_data(state, plan)
 
 
 def describe_loss(service: str, tasks: list[Task], written: Mapping[str, list[str]], has_takeover: bool = False) -> str:

@@ -19,6 +19,7 @@ from ...api.errors import ClientError
 from ...api.polling import Tell
 from ...resources import image_copies, volume_changes
 from ...rules.findings import Consent
+from ...rules.words import join_names
 from ..changes import Plan
 from ..desired import Desired, Options
 from ..image.images import collect_images, query_each
@@ -74,6 +75,9 @@ class Move:
             else:
                 tell(f"The move has failed. Starting the Compose project on {self.project.hostname} again.")
                 result = undo_move(self.client, self.desired, self.options, self.host, self.data, lock)
+                names = [it.name for it in self.project.containers if it.id in self.with_own_files]
+                if names and self.record.is_copied:
+                    result.append(f"What tasks have written outside of mounts is NOT in {join_names(names)}.")
             raise ClientError("\n".join([str(error), *result])) from None
         try:
             self.host.remove_containers(self.project.containers)

@@ -12,6 +12,7 @@ from collections.abc import Collection
 from ...api.parts import container_of
 from ...resources.publications import list_publications
 from ...rules.findings import Finding
+from ...rules.subnets import may_route
 from ..changes import Plan
 from ..desired import Desired, parse_environment
 from .checks import FILE, SETTING, VARIABLE
@@ -27,6 +28,9 @@ def follows_advice(finding: Finding, project: Project, desired: Desired, plan: P
     container = next(iter(project.list_containers(service)), None)
     group = _list_group(container, project) & plan.services.keys() if container else set()
     if container is None or len(group) < 2 or service not in group:
+        return False
+    settings = (it.inspected["HostConfig"] for it in project.containers if it.service in group)
+    if any(may_route(it.get("CapAdd"), it.get("Privileged")) for it in settings):  # the others would leave its tunnel
         return False
     task, config = container_of(plan.services[service].spec), container.inspected["Config"]
 

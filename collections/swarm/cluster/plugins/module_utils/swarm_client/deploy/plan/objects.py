@@ -27,12 +27,14 @@ Names = dict[str, dict[str, str]]
 """For "secrets" and "configs": the name in the cluster of each key in the file."""
 _MISSING = "is declared as external, but the cluster does not have it. Create it first with"
 _UNSET = {"internal": False, "attachable": False, "ipv6": False, "driver_options": {}}
+_OF_NETWORK = 4  # addresses: the first, the last, the gateway, and one host's
 
 
 def plan_objects(desired: Desired, state: State, options: Options, plan: Plan) -> Names:
     """Add the objects that services refer to."""
     for key in {entry["name"]: key for key, entry in desired.networks.items() if not entry["external"]}.values():
         _plan_network(desired.networks[key], desired.places[f"networks/{key}"], desired.stack_file, state, plan)
+        plan.findings += _check_room(desired.networks[key], desired.places[f"networks/{key}"], desired)
     if not options.lenient:
         _require_externals(desired, state, plan)
     for short, given in desired.services.items():
@@ -101,6 +103,20 @@ def _plan_network(entry: Json, place: str, stack_file: bool, state: State, plan:
         plan.findings.append(Finding(INVALID, name, text))
     elif differing:
         plan.warn(NOT_APPLIED, name, text)
+
+
+def _check_room(entry: Json, place: str, desired: Desired) -> Iterator[Finding]:
+    """A subnet that was large enough under Compose may lack the virtual addresses, and that of the host."""
+    users = [it for it in desired.services.values() if any(one["name"] == entry["name"] for one in it["networks"])]
+    virtual = [it for it in users if it.get("endpoint_mode") != "dnsrr"]
+    needed = _OF_NETWORK + len(virtual) + sum(it.get("replicas") or 0 for it in users)
+    for subnet in (pool.get("subnet") or "" for pool in entry.get("subnets") or ()):
+        if (prefix := subnet.partition("/")[2]).isdecimal() and "." in subnet and 2 ** (32 - int(prefix)) < needed:
+            text = (
+                f"{place}: the subnet {subnet} is too small. It needs at least {needed} addresses, because each task, "
+                "each service and each host gets one; choose a larger subnet."
+            )
+            yield Finding(INVALID, entry["name"], text)
 
 
 def _is_in_subnet(address: str, subnet: str) -> bool:

@@ -51,7 +51,7 @@ class WrittenPaths(msgspec.Struct, frozen=True, rename="pascal"):
 
 
 class _Writes(NamedTuple):
-    paths: list[str]
+    paths: list[str]  # without the folders that contain others
     roots: list[str]  # the fewest paths that contain all of them, and no mount
 
 
@@ -79,7 +79,9 @@ async def _list_writes(
         is_lasting = not _TEMPORARY.fullmatch(root.path) and not is_in_scratch(labels, root.path)
         if is_lasting and (root.kind == _ADDED or not await _is_folder(engine, container_id, root.path)):
             roots.append(root.path)
-    lasting = (it.path for it in listed if not _TEMPORARY.fullmatch(it.path) and not is_in_scratch(labels, it.path))
+    parents = {posixpath.dirname(change.path) for change in listed}
+    leaves = (it for it in listed if it.path not in parents)
+    lasting = (it.path for it in leaves if not _TEMPORARY.fullmatch(it.path) and not is_in_scratch(labels, it.path))
     return _Writes([path for path in lasting if any(is_inside(path, root) for root in roots[:MOST_READ])], roots)
 
 
@@ -100,8 +102,7 @@ async def find_files(engine: Engine, container_id: str, labels: Mapping[str, str
         own = [path for path in writes.paths if not any(is_inside(path, folder) for folder in _OF_SYSTEM)]
         named = [path for path in own if _DATABASE.fullmatch(path)]
         data = named or await _read_roots(engine, container_id, writes.roots)
-        parents = set(map(posixpath.dirname, own))
-        return WrittenPaths(data[:MOST_NAMED], [path for path in own if path not in parents][:MOST_NAMED])
+        return WrittenPaths(data[:MOST_NAMED], own[:MOST_NAMED])
     return WrittenPaths([], [])
 
 

@@ -57,14 +57,14 @@ class Move:
         self, state: State, plan: Plan, lock: Lock, consent: Consent, tell: Tell, warnings: list[str]
     ) -> Iterator[None]:
         """Hand the project's data to the stack, which the block starts."""
-        is_resumed = self.record.is_copied
+        is_resumed, has_begun = self.record.is_copied, False
         try:
             if not is_resumed:
                 self._send_images(state, plan)
                 self._note_answers(state, plan)
                 self._note_intent(state, plan, lock)
                 self._stop_and_copy(plan, lock, tell, warnings)
-            expected = self._choose_answers(consent)
+            expected, has_begun = self._choose_answers(consent), True
             yield
             if expected:
                 tell("Checking that the stack answers as Compose did.")
@@ -76,7 +76,7 @@ class Move:
                 tell(f"The move has failed. Starting the Compose project on {self.project.hostname} again.")
                 result = undo_move(self.client, self.desired, self.options, self.host, self.data, lock)
                 names = [it.name for it in self.project.containers if it.id in self.with_own_files]
-                if names and self.record.is_copied:
+                if names and has_begun:
                     result.append(f"What tasks have written outside of mounts is NOT in {join_names(names)}.")
             raise ClientError("\n".join([str(error), *result])) from None
         try:

@@ -214,7 +214,8 @@ class RollBack(Command):
         return cls(words=rng.choice(["", "", "", "1"]))
 
     async def execute(self, user):
-        act = await user.act(user.terminal.type(f"rollback --yes --timeout {TIMEOUT} {self.words}", self.fault))
+        line = f"rollback --yes --timeout {TIMEOUT} {self.words}"
+        act = await user.act(user.terminal.type(line, self.fault, as_admin="--with-data" in line))
         user.rules.judge_rollback(act, self.number)
         return act
 

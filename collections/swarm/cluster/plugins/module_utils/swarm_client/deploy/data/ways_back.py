@@ -73,7 +73,8 @@ def advise_rollback_with_data(state: State, number: int) -> list[str]:
         return []
     names, moment = ", ".join(it["Volume"] for it in backups), min(it["Snapshot"]["Time"] for it in backups)
     result = f"returns the services and {names} to {format_stamp(moment)}, and sets the newer data aside"
-    return [f"`swarm rollback -p {state.stack} {number} --with-data` {result}.", *describe_first_attempt(state, number)]
+    command = f"`swarm rollback -p {state.stack} {number} --with-data`"
+    return [f"{command} {result}. It needs an administrator.", *describe_first_attempt(state, number)]
 
 
 def advise_data_restore(history: list[Entry], number: int, volumes: Sequence[VolumeInfo]) -> list[str]:

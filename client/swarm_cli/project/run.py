@@ -76,10 +76,11 @@ def run(session: Session, options: argparse.Namespace, output: Output) -> int:
 
 def _choose_service(session: Session, stack: Stack, name: str) -> Json:
     """Return the fields of the request that name a deployed service, or that describe a tool under a profile."""
-    if name.replace(".", "-") not in map(stack.short, stack.services()) and has_files(session.options):
+    deployed = set(map(stack.short, stack.services()))
+    if name.replace(".", "-") not in deployed and has_files(session.options):
         from .tools import request_tool  # it is slow to load, and few runs need it
 
-        if tool := request_tool(session, name):
+        if tool := request_tool(session, name, deployed):
             return tool
     return {"Service": stack.services([name])[0]["ID"]}
 

@@ -3,15 +3,19 @@
 from __future__ import annotations
 
 import contextlib
+import shlex
 import sys
+from collections.abc import Collection
 from dataclasses import dataclass
 
 from swarm_cli.output import Output
 from swarm_cli.questions import read_consent
 from swarm_cli.session import Session
 from swarm_client.api.answers import Json
+from swarm_client.api.errors import ClientError
 from swarm_client.compose.nodes import Findings
 from swarm_client.compose.order import to_cluster_name
+from swarm_client.compose.project import Project
 from swarm_client.deploy.changes import Plan
 from swarm_client.deploy.deployment import Deployment
 from swarm_client.deploy.desired import assemble_options
@@ -20,11 +24,12 @@ from swarm_client.deploy.progress import Status
 from swarm_client.deploy.tools import prepare_tool
 from swarm_client.project.building import Building
 from swarm_client.project.preparing import prepare_project
+from swarm_client.rules.words import join_names
 
 from .files import read_with_stored
 
 
-def request_tool(session: Session, name: str) -> Json | None:
+def request_tool(session: Session, name: str, deployed: Collection[str]) -> Json | None:
     """Return the fields of the run's request; None unless the files have the service under a profile."""
     options, project = session.options, read_with_stored(session, Findings())
     if name in project.inactive:
@@ -32,6 +37,7 @@ def request_tool(session: Session, name: str) -> Json | None:
         project = read_with_stored(session, Findings())
     if not project.document["services"][name]["profiles"]:
         return None
+    _require_dependencies(project, name, deployed)
     aside = Output(sys.stderr, sys.stderr)  # standard output belongs to the command
     with contextlib.closing(Building(lambda: session.manager, aside, None, False, None)) as building:
         whole, origin = prepare_project(session.client, project, building)
@@ -41,6 +47,16 @@ def request_tool(session: Session, name: str) -> Json | None:
         frontend = _Frontend(aside, building)
         deployment = Deployment(session.client, desired, settings, read_consent(options), frontend, aside.line)
         return prepare_tool(deployment, to_cluster_name(name))
+
+
+def _require_dependencies(project: Project, name: str, deployed: Collection[str]) -> None:
+    """Compose would start them too, and leave them running. Only a deployment may do that here."""
+    services = project.document["services"]
+    needed = (other for other, _terms in services[name]["depends_on"].items() if services[other])
+    if missing := [other for other in needed if to_cluster_name(other) not in deployed]:
+        profiles = [word for profile in project.request.profiles for word in ("--profile", profile)]
+        command = shlex.join(["swarm", *profiles, "deploy", *missing])
+        raise ClientError(f"{name} depends on {join_names(missing)}, which the stack lacks", remedy=f"run `{command}`")
 
 
 @dataclass

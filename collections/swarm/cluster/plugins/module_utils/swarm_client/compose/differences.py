@@ -64,7 +64,8 @@ def refuse_needed_key(node: Node, reason: str, mentions: Mentions, findings: Fin
     elif key not in ("ipv6_address", "link_local_ips", "mac_address", "interface_name") or node.value == "eth0":
         return
     for setting in [setting for value in values for setting in mentions.find(value)][:1]:
-        findings.refuse(node, f"{setting.place} depends on this key, which the cluster would ignore: {reason}")
+        fact = f"{setting.place} depends on this key, which the cluster would ignore: {reason}"
+        findings.refuse(node, f"{fact}. If it does not, remove the key")
 
 
 def _is_only_for_root(reference: Node) -> bool:

@@ -159,7 +159,8 @@ def _omit_ids(view: Reader, spec: ServiceSpec) -> ServiceSpec:
     """Return the spec with only its own networks and what it names. A refusal must not reveal the name of an id."""
 
     def is_foreign_id(target: str) -> bool:
-        if (network := view.get(Network, target)) and network.spec.labels.get(STACK) == spec.labels.get(STACK):
+        network, stack = view.get(Network, target), spec.labels.get(STACK)
+        if network and stack and network.spec.labels.get(STACK) == stack:
             return False
         return view.by_name(Network, target) is None and any(it.id.startswith(target) for it in view.all(Network))
 

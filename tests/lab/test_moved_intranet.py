@@ -143,12 +143,13 @@ def test_the_programs_work_after_a_restart(intranet, _round):
 
 def test_the_programs_work_after_a_crash_and_each_task_has_its_own_log(intranet):
     former = intranet.list_tasks()
-    with intranet.started("timeout 20 swarm logs --follow --tail 1 --no-log-prefix notes") as follower:
-        assert follower.stdout.readline() == "started\n"
+    with intranet.started("timeout 20 swarm logs --follow --timestamps --no-log-prefix notes") as follower:
+        followed = [follower.stdout.readline()]
         intranet.manager.engine("kill", *former)
         intranet.await_new_tasks(former)
         intranet.check()
-        assert follower.stdout.read() == "started\n"
+        followed += follower.stdout.readlines()
+    assert len(set(followed)) == len(followed) == min(RESTARTS + 1, 5) + 1
     starts = ["started"] * (RESTARTS + 2)
     assert intranet.type("swarm logs --no-log-prefix notes").split()[-len(starts) :] == starts
     lines = intranet.manager.docker("service logs intranet_notes").lines

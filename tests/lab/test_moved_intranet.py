@@ -63,6 +63,14 @@ class Intranet(deploying.RemoteProject):
         self.notes += 1
         assert self.run_in("notes", f"sqlite3 /srv/app/store '{script}'") == str(self.notes)
 
+    def start_directory(self):
+        """Under Compose, slapd takes either of its networks. The stack always gives it the first."""
+        self.manager.engine("restart intranet-ldap-1")
+        time.sleep(1)
+        add = "ldapadd -x -D cn=admin,dc=example,dc=test -w made-up -H ldap://$(hostname)"
+        self.run_in("ldap", f"{add} || [ $? = 68 ]", stdin=ENTRY)
+        return self.run_in("notes", SEARCH.format("ldap.example.test"))
+
     def list_tasks(self):
         return set(self.manager.engine("ps --format {{.Names}} --filter name=intranet_").lines)
 
@@ -82,15 +90,7 @@ def intranet(lab, tmp_path_factory):
     shutil.copytree(folder, root / "root" / "intranet")
     first.exec("cd /root/intranet && docker compose up --detach", timeout=600)
     intranet = Intranet(first, folder, deploying.laptop(lab, home, first))
-    add = "ldapadd -x -D cn=admin,dc=example,dc=test -w made-up -H ldap://$(hostname)"
-
-    def start_directory():  # under Compose, slapd takes either of its networks
-        first.engine("restart intranet-ldap-1")
-        time.sleep(1)
-        intranet.run_in("ldap", f"{add} || [ $? = 68 ]", stdin=ENTRY)
-        return intranet.run_in("notes", SEARCH.format("ldap.example.test"))
-
-    eventually(start_directory, timeout=120)
+    eventually(intranet.start_directory, timeout=120)
     intranet.check()
     first.docker("swarm", "init", "--advertise-addr", first.address, "--dispatcher-heartbeat", "2m")
     return intranet
@@ -110,6 +110,7 @@ def test_a_move_that_loses_an_answer_goes_back_to_compose(intranet):
 
 
 def test_the_project_moves_without_an_edit(intranet):
+    eventually(intranet.start_directory, timeout=120)
     intranet.run_in("dnsmasq", "mkdir -p /srv/leases && echo printer > /srv/leases/list")
     said = intranet.type(f"{MOVE} 2>&1")
     assert "intranet-notes-1 has /srv/app/store outside its mounts" in said and "answers as Compose did" in said

@@ -24,6 +24,7 @@ x-database: &database {PGHOST: db, PGUSER: postgres, PGPASSWORD: secret, PGCONNE
 services:
   db:
     image: postgres:15
+    pull_policy: never
     environment: {POSTGRES_PASSWORD: secret}
     volumes: [data:/var/lib/postgresql/data]
     healthcheck: {test: pg_isready --host 127.0.0.1, interval: 3s, start_interval: 1s, start_period: 2m}
@@ -31,12 +32,14 @@ services:
     deploy: {placement: {constraints: [node.hostname==host2]}, update_config: {monitor: 1s}}
   migrate:
     image: postgres:15
+    pull_policy: never
     environment: {<<: *database, VERSION: "${VERSION:-1}"}
     entrypoint: [psql, -c, "create table if not exists uploads (name text)"]
     volumes: [{type: tmpfs, target: /var/lib/postgresql/data}]
     depends_on: {db: {condition: service_healthy}}
   app:
     image: postgres:15
+    pull_policy: never
     environment: *database
     entrypoint: [sh, -c]
     user: "0"
@@ -62,6 +65,7 @@ services:
       labels: {swarm.backup.paths: "/thumbs,/index"}
   probe:
     image: alpine
+    pull_policy: never
     command: [sh, -c, "while sleep 1; do date > /state/seen; done"]
     init: true
     restart: always
@@ -190,7 +194,7 @@ def test_a_restore_brings_back_a_deleted_folder_and_file(lab, shop):
 
 def test_a_restore_without_room_stops_nothing(lab, shop):
     shop.type("swarm backup create")
-    host, containers = lab.host("host2"), shop.running("db") + shop.running("app")
+    host, tasks = lab.host("host2"), shop.type("swarm ps -q db app")
     as_agent = "nsenter --mount --target $(systemctl show --value -p MainPID swarm-agent)"
     host.exec(f"{as_agent} mount -t tmpfs -o size=100m full {HOME}/backups")
     try:
@@ -198,7 +202,7 @@ def test_a_restore_without_room_stops_nothing(lab, shop):
     finally:
         eventually(lambda: host.exec(f"{as_agent} umount {HOME}/backups"))
     assert re.search("on host2: the host needs .* free", output) and "No volume was changed" in output
-    assert "code 1" in output and shop.running("db") + shop.running("app") == containers
+    assert "code 1" in output and shop.type("swarm ps -q db app") == tasks
 
 
 def test_the_other_hosts_resume_when_one_stops_answering(lab, shop):
@@ -214,7 +218,8 @@ def test_the_other_hosts_resume_when_one_stops_answering(lab, shop):
     finally:
         host.exec("systemctl stop trap; systemctl kill --kill-whom=main -s KILL swarm-agent")
     assert command.wait(300) == 0 and not list_paused(lab)
-    time.sleep(1)
+    saved = eventually(lambda: read_rows(shop), 120)  # the host may have counted as lost, so its tasks start again
+    eventually(lambda: max(read_rows(shop)) > max(saved), 120)
     restore(lab, shop, "backup restore")
 
 
@@ -222,7 +227,8 @@ def test_the_other_hosts_resume_when_one_stops_answering(lab, shop):
 def test_the_offsite_copy_brings_one_instant_back_after_the_loss_of_all_hosts(lab, shop):
     repository, images = f"s3:{s3.start_beside(lab.home)}/backups", shop.folder.parent / "images.tar"
     shop.write("s3.keys", s3.KEYS)
-    shop.type(f"swarm offsite set {repository} --keys-file s3.keys; swarm backup create")
+    eventually(lambda: shop.type(f"swarm offsite set {repository} --keys-file s3.keys"), 120)  # its server is new
+    shop.type("swarm backup create")
     shop.type("sleep 2; swarm volume backup shop_data; swarm offsite sync")  # its newest rows have no files there
     lab.host("host2").engine("save", "--output", str(images), "postgres:15", "alpine", timeout=300)
     for host in lab:

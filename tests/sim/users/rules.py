@@ -234,8 +234,9 @@ class StackRules:
             lost &= {"/"}  # only visitors find another page, and only one that has worked for them
         if not act.before.has_all_hosts or has_stuck_migration(act.before):
             lost &= act.before.pages  # it is allowed to deploy during an outage
-        if act.after.cut_off.keys() - {"worker"}:  # the site has just lost a host, and nobody can know that yet
-            return
+        has_lost_database = act.result.has_lost_host and not act.after.has_all_hosts and "db" not in act.after.running
+        if act.after.cut_off.keys() - {"worker"} or (has_lost_database and self._project.database):
+            return  # the site has lost a host during the command
         rule = 6 if self._has_failed else 1
         require(not lost, rule, "exit code 0, but the site is worse", sorted(lost))
 

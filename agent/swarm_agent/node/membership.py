@@ -51,6 +51,7 @@ lost and replaces its tasks, although they may still run (manager/dispatcher/liv
 
 CHECKS_DELAY = 1.0  # seconds that the first checks wait for a session
 SEARCH_PATIENCE = 15.0  # seconds of a shutdown for finding the containers with data, which must not move
+STATUS_LEAD = 2.0  # seconds for the leader to store what was found; it takes a fault at once, and statuses in batches
 NOTICE_PATIENCE = 2.0  # seconds that a shutdown waits for the leader to store the notice of it
 HALT_INTERVAL = 2.0  # seconds between searches for tasks that were still starting when the node learned of its removal
 
@@ -172,6 +173,8 @@ class Membership:
             with suppress(TimeoutError):
                 async with asyncio.timeout(SEARCH_PATIENCE):
                     await self.workload.worker.search_for_data()
+            if self.workload.worker.has_own_data:
+                await asyncio.sleep(STATUS_LEAD)
             self.workload.checks.declare(Fault(check=SHUTDOWN, lasting=True))
             await is_set_within(self._shutdown_known, NOTICE_PATIENCE)
         await self.workload.worker.shut_down()

@@ -312,6 +312,10 @@ class Worker:
         runners = [self._runners[task_id] for task_id in task_ids if task_id in self._runners]
         return {runner.task.id: await runner.notice_own_data() for runner in runners}
 
+    @property
+    def has_own_data(self) -> bool:
+        return any(runner.status.own_data for runner in self._runners.values())
+
     async def search_for_data(self, *, is_due_only: bool = False) -> None:
         """Let the leader know which containers of projects have data, before this host may be gone."""
         for runner in [it for it in self._runners.values() if follows_compose(it.task.service_labels)]:

@@ -160,6 +160,10 @@ class StackRules:
         if act.is_undisturbed and not has_stuck_migration(act.after) and not may_wait:
             require(not TIMED_OUT.search(act.result.error), 7, "a command waited until its timeout")
 
+    def note_all_deployed(self):
+        """A deployment that names the project's only service ends its first release too."""
+        self._is_first_open = False
+
     def judge_deploy(self, act, wanted, version, is_whole):
         """`wanted`: the services that the command is to deploy. `is_whole`: they are all of the project."""
         result, after = act.result, act.after

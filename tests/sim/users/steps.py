@@ -107,6 +107,7 @@ class Deploy(Command):
     async def execute(self, user):
         wanted, options = user.list_wanted(), {"prune": True}
         line = f"deploy --timeout {TIMEOUT} --prune"
+        whole = wanted
         if (name := user.names.get(self.only)) in wanted:
             wanted, options = {name: wanted[name]}, {"services": [name], "no_deps": True}
             line = f"deploy --timeout {TIMEOUT} --no-deps {name}"
@@ -115,6 +116,8 @@ class Deploy(Command):
         act = await user.act(self.type(user, line, options), may_wait=self._looks_slow(user, wanted))
         user.cluster.site.is_quiet = False
         user.rules.judge_deploy(act, wanted, user.version, is_whole="prune" in options)
+        if act.result.code == 0 and wanted == whole:
+            user.rules.note_all_deployed()
 
     async def type(self, user, line, options):
         """Run the command, and return the result that counts for the release."""

@@ -147,7 +147,7 @@ def test_writes_to_content_are_a_problem_stop_commands_and_are_taken_over(lab, m
         site.task_writes(name, "mine")
     holder = lab.host(site.running("web")[0]["node"])
     holder.exec("rm /var/lib/docker/volumes/*/stamps.json")  # as in a copy that release 0.6 has made
-    for line in ("restart", "down", "volume move copies.state"):
+    for line in ("restart --fresh", "down", "volume move copies.state"):
         assert re.search("lose files .* /www/upload", site.swarm(line, code=1))
     refused = play("playbooks/drain.yml", "-e", f"swarm_node={holder.name}", check=False)
     assert refused.returncode and "/www/upload" in refused.stdout

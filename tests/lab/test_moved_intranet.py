@@ -179,7 +179,7 @@ def test_a_drain_asks_before_it_drops_the_database(lab, intranet):
     intranet.check()
 
 
-def test_the_database_waits_for_its_host_through_a_reboot(lab, intranet):
+def test_the_database_waits_for_its_host_through_a_reboot_and_a_loss_of_power(lab, intranet):
     """A new container has yet to be searched for data, so the shutdown must do that."""
     first, second = intranet.manager, lab.host("host2")
     intranet.type("swarm image push intranet:1")
@@ -188,11 +188,16 @@ def test_the_database_waits_for_its_host_through_a_reboot(lab, intranet):
     first.docker("node update --availability active host1")
     count = "swarm exec -T notes sqlite3 /srv/app/store 'insert into notes values (1); select count(*) from notes'"
     assert intranet.type(count) == "1" and second.engine("ps -q --filter name=intranet_notes").lines
-    second.exec("systemctl poweroff --no-block")
-    eventually(lambda: "its container on host2 has /srv/app/store" in intranet.type("swarm ps notes"), timeout=120)
+    former = intranet.type("swarm ps -q notes")
+    second.exec("systemctl reboot --no-block")
+    eventually(lambda: intranet.type("swarm ps -q --status running notes") not in ("", former), timeout=120)
+    assert intranet.type(count) == "2"
+    first.docker("swarm update --dispatcher-heartbeat 2s")
+    time.sleep(5)
     second.kill()
+    eventually(lambda: "its container on host2 has /srv/app/store" in intranet.type("swarm ps notes"), timeout=120)
     second.start()
-    assert eventually(lambda: intranet.type(count), timeout=120) == "2"
+    assert eventually(lambda: intranet.type(count), timeout=120) == "3"
 
 
 def test_a_fresh_container_lacks_the_files(intranet):

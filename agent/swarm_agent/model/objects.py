@@ -177,6 +177,8 @@ class Service(Declared, frozen=True):
     takes_routes_from: list[str] = msgspec.field(default_factory=list, name="_TakesRoutesFrom")
     # The last `force_update` that `swarm restart` has set. Its tasks keep their containers.
     restart: int = msgspec.field(default=0, name="_Restart")
+    # Until its first update: the node on which its first tasks get the files of Compose's containers.
+    first_node: str = msgspec.field(default="", name="_FirstNode")
 
 
 class ServiceStatus(Object, frozen=True):

@@ -37,6 +37,12 @@ def test_only_a_task_with_the_same_settings_keeps_the_container():
     assert [is_restarted(it, task(1)) for it in (SERVICE, restarted, FORCED)] == [False, True, False]
 
 
+def test_only_the_first_tasks_of_a_moved_service_wait_for_the_host_of_compose():
+    moved = replace(SERVICE, first_node="n9")
+    assert name_container(moved, Task(spec=SPEC), []).kept_on == "n9"
+    assert name_container(moved, Task(spec=SPEC, spec_version=moved.spec_version), [task(1)]).kept_on == "n1"
+
+
 def test_a_rollback_returns_to_the_container_from_before():
     returning = replace(SERVICE, update_status=UpdateStatus(state="rollback_started"))
     failed = task(2, spec=CHANGED.spec.task_template)

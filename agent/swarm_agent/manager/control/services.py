@@ -156,7 +156,7 @@ def update_service(
     changed = keep_former_routes(tx, service, next_run(service, changed, tx.now))
     if shares_routes:
         changed = replace(changed, takes_routes_from=routes.list_givers(tx, changed.spec))
-    return tx.update(replace(changed, version=service.version_read(version), registry_auth=auth))
+    return tx.update(replace(changed, version=service.version_read(version), registry_auth=auth, first_node=""))
 
 
 def with_new_spec(service: Service, spec: ServiceSpec, now: str, *, keeps_previous: bool = False) -> Service:

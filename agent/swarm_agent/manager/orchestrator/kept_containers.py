@@ -58,6 +58,8 @@ def name_container(service: Service, task: Task, slot: Iterable[Task]) -> Task:
     if update_state(service) == UpdatePhase.ROLLBACK_STARTED:  # the failed version has had containers of its own
         holders = [it for it in holders if _fits(service, it)]
     last = max(holders, key=age_order, default=None)
+    if last is None and service.first_node:
+        return replace(task, kept_on=service.first_node, kept_data=["the files from Compose"])
     if last is None or (is_live(last) and not has_ended(last)) or task.cause == Cause.REBALANCE:
         return task
     is_current = task.spec_version == service.spec_version

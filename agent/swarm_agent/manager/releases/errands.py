@@ -83,7 +83,9 @@ def _declare(tx: Tx, look: Look, stored: ReleaseStep) -> Service:
     spec, present = services.with_ids(tx, step.service or ServiceSpec()), tx.by_name(Service, step.name)
     options: dict[str, Any] = {"registry_auth": step.registry_auth, "gossip_port": look.around.gossip_port}
     if present is None:
-        return services.create_service(tx, spec, rng, shares_routes=step.shares_routes, **options)
+        created = services.create_service(tx, spec, rng, shares_routes=step.shares_routes, **options)
+        first_node = look.release.terms.first_nodes.get(step.name)
+        return tx.update(replace(created, first_node=first_node)) if first_node else created
     was_stopped = any(it.step.action is StepAction.STOP and it.step.name == step.name for it in look.steps)
     if stored.former_spec is not None and spec.mode == stored.former_spec.mode and not was_stopped:
         spec = replace(spec, mode=present.spec.mode)  # another client may have scaled it

@@ -132,6 +132,7 @@ class ReleaseTerms(Object, frozen=True):
     failed_images: list[str] = []  # that a rollback or a removal withdraws
     drops_writes: list[str] = []  # the services whose tasks may lose the files that they have written
     keeps_containers: bool = False  # a restart stops each container, and starts it again
+    first_nodes: dict[str, str] = {}  # by the name of a new service: the node that has its files from Compose
 
 
 class Submission(Object, frozen=True):

@@ -1341,6 +1341,7 @@ class ReleaseTerms(TypedDict, total=False):
     FailedImages: list[str]
     DropsWrites: list[str]
     KeepsContainers: bool
+    FirstNodes: dict[str, str]
 
 
 class Replicated(TypedDict, total=False):

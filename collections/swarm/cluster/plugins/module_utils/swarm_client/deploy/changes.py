@@ -155,6 +155,7 @@ class Plan:
     smoke_tests: list[str] = field(default_factory=list)
     volumes: set[str] = field(default_factory=set)  # the managed ones
     adoptions: dict[str, str] = field(default_factory=dict)  # the host of each volume that becomes managed
+    first_nodes: dict[str, str] = field(default_factory=dict)  # where a new service gets files from Compose
     new_data: list[ProjectFolder] = field(default_factory=list)
     kept_folders: list[Json] = field(default_factory=list)
     unread: list[str] = field(default_factory=list)  # services whose image no host has

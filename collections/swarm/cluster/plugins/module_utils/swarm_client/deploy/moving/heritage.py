@@ -4,17 +4,15 @@ from __future__ import annotations
 
 import posixpath
 import stat
-from collections.abc import Iterator
 
 from ...api.answers import Json
 from ...api.parts import container_of
-from ...api.schema import ServiceSpec
 from ...resources.patch import read
 from ...resources.service_values import mode_of
 from ...rules.findings import Finding
 from ...rules.words import join_names
 from ..changes import Plan
-from ..data.storage import ON_HOST, read_fixed_host
+from ..data.storage import read_fixed_host
 from ..state import FileOwner
 from .checks import LEFT
 from .mounts import find_slot, find_successors
@@ -30,23 +28,20 @@ def collect_private_files(project: Project) -> dict[str, dict[str, FileOwner]]:
     return found
 
 
-def place_beside_files(
-    container: Container, own: OwnFiles, spec: ServiceSpec, project: Project, is_only_host: bool
-) -> Iterator[Finding]:
-    """Keep the planned service on the host that can give it the container's own files, and say what becomes of them."""
-    service, host = container.service, read_fixed_host(spec)
+def place_beside_files(container: Container, own: OwnFiles, plan: Plan, project: Project, is_only_host: bool) -> None:
+    """Let the service begin on the host that has the container's own files, and say what becomes of them."""
+    service, change = container.service, plan.services[container.service]
     subject, fact = f"{service}:{own.paths[0]}", f"{container.name} has {join_names(own.paths)} outside its mounts"
-    if host not in ("", project.hostname) or mode_of(spec) != "replicated":
+    has_constraints = bool(read(change.spec, "TaskTemplate.Placement.Constraints"))
+    may_be_elsewhere = has_constraints and read_fixed_host(change.spec) != project.hostname and not is_only_host
+    if may_be_elsewhere or mode_of(change.spec) != "replicated":
         remedy = "Save the data with `docker cp`, and mount a volume for it."
-        left = Finding(LEFT, subject, f"{fact}, which the tasks of {service} would not get", remedy)
-        yield left if own.is_data else left.to_warning()
+        left = Finding(LEFT, subject, f"{fact}, which the tasks of {service} may not get", remedy)
+        plan.findings.append(left if own.is_data else left.to_warning())
         return
-    if not host and not is_only_host:
-        placement = spec["TaskTemplate"].setdefault("Placement", {})
-        placement["Constraints"] = [*(placement.get("Constraints") or ()), ON_HOST + project.hostname]
-    stay = "" if host or is_only_host else f", and stays on {project.hostname} until the next deployment"
+    plan.first_nodes[change.name] = project.node
     risk = "As under Compose, the next change of the service drops it, so data needs a volume."
-    yield Finding(LEFT, subject, fact, f"Its task gets a copy{stay}. {risk}").to_warning()
+    plan.warn(LEFT, subject, f"{fact}. Its task gets a copy. {risk}")
 
 
 def list_host_names(project: Project, plan: Plan) -> list[Json]:

@@ -138,7 +138,7 @@ def _plan_own_data(move: Move, state: State, plan: Plan) -> Move:
         own = move.host.find_own_files(container, labels_of(spec).get(SCRATCH, ""))
         if own.paths and not runs_as_job(spec):
             copied.add(container.id)
-            plan.findings += heritage.place_beside_files(container, own, spec, move.project, len(state.nodes) == 1)
+            heritage.place_beside_files(container, own, plan, move.project, len(state.nodes) == 1)
     return replace(move, with_own_files=copied)
 
 

@@ -105,6 +105,7 @@ def _choose_terms(deployment: Deployment, release: Release) -> ReleaseTerms:
         "MayUndo": release.may_return,
         "LocalImages": sorted(own) if options.wait else [],
         "DropsWrites": [it.subject for it in losses if deployment.consent.covers(it)],
+        "FirstNodes": release.plan.first_nodes,
     }
 
 

@@ -75,7 +75,7 @@ class Project(deploying.RemoteProject):
     def start_afresh(self, error):
         """Type the commands of the error's advice, and answer their questions with yes."""
         for command in read_advice(error):
-            self.type(f"{command} --yes")
+            self.type(command if "volume export" in command else f"{command} --yes")
 
 
 def read_advice(error):

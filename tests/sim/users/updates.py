@@ -160,8 +160,8 @@ class Update(Command):
             require(not due or version.number >= due[0].number, 1, "exit code 0, but a due version has not arrived")
         elif act.is_undisturbed and not publisher.is_down:
             self._judge_failure(user, act, tried, due)
-        else:
-            installation.interrupted |= {it for it in tried if not it.is_good}
+        else:  # a good version fails too if its database loses its host
+            installation.interrupted |= {it for it in tried if not it.is_good or result.has_lost_host}
         installation.way_back = next((it for it in list_advice(result.error) if "--with-data" in it), "") or (
             installation.way_back
         )

@@ -93,7 +93,7 @@ class Site:
     def list_working_pages(self):
         """Return the pages that every visitor of the shop would get now."""
         route, programs = self._find_route(), self.w.programs
-        servers = self.routers[0].select_servers(route.service_id) if route else ()
+        servers = self.routers[0].select_servers(route.service_id) if route and self.routers else ()
         processes = [programs.processes[server.task_id] for server in servers]
         answers = {path: {status for it in processes for status in programs.list_answers(it, path)} for path in PAGES}
         return frozenset(path for path in PAGES if answers[path] == {200})

@@ -75,12 +75,15 @@ class StackRestore:
         plan = plan_restart(state, [*(stop.name for stop in restore.stops), *migrations]) if restore.stops else Plan()
         plan.changes[:] = [replace(change, spec=without_stop(change.spec)) for change in plan.services.values()]
         plan.confidential, outcome.plan = self._read_values(), plan
-        plan.findings += [*_check_newer_data(state, self.backup, version), *writes.check_restart(state, plan)]
+        # A restored path may be a file where the engine had made a folder. No container can mount both in turn.
+        keeps = not any(it["Source"].startswith("/") for it in self._project["Volumes"] if it["IsFolder"])
+        plan.findings += _check_newer_data(state, self.backup, version)
+        plan.findings += (writes.check_restart if keeps else writes.check_writes)(state, plan)
         try:
             settle_findings(client, plan, self._consent, outcome.warnings)
         except ClientError as refusal:
             raise ClientError(f"{refusal}\nnothing was changed") from None
-        terms = ReleaseTerms(Timeout=self._timeout, KeepsContainers=True)
+        terms = ReleaseTerms(Timeout=self._timeout, KeepsContainers=keeps)
         self._order = Order(RESTORE, state, plan, terms, None, self._digest, restore.list_steps())
         self.migrations = [state.to_short_name(name) for name in migrations if restore.stops]
         return [*restore.describe(), *_describe_code(state, self.backup, version, self.migrations)]

@@ -218,7 +218,8 @@ def test_the_other_hosts_resume_when_one_stops_answering(lab, shop):
     finally:
         host.exec("systemctl stop trap; systemctl kill --kill-whom=main -s KILL swarm-agent")
     assert command.wait(300) == 0 and not list_paused(lab)
-    saved = eventually(lambda: read_rows(shop), 120)  # the host may have counted as lost, so its tasks start again
+    saved = read_rows(shop)
+    shop.type("swarm restart app")  # gossip has declared the host dead, which breaks the connections to it
     eventually(lambda: max(read_rows(shop)) > max(saved), 120)
     restore(lab, shop, "backup restore")
 

@@ -83,6 +83,8 @@ class User:
             await cluster.await_leader()
         if running.result().has_lost_host:
             self.rules.note_outage()
+            if result.struck.endswith("/seen"):  # the release had ended, so the cluster gets the time to recover
+                await asyncio.sleep(2 * REBOOT)
         seconds = {visit.time // SECOND for visit in cluster.site.failures[failures:] if visit.path in before.pages}
         releases = [it for it in records.of_stack(cluster.view, stack) if it.id not in earlier]
         result = judge_client(result, releases[-1] if releases else None)

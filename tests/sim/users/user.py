@@ -17,6 +17,7 @@ from .backup_jobs import FILES
 from .project import STACK, VOLUME, Flaw, Version
 from .rules import Act, ServiceRules, StackRules, judge_client, list_advice, require
 from .sight import NEIGHBOUR, Code, list_cut_off, look
+from .wire import REBOOT
 
 SERVICE = "solo"  # of swarm_service; it belongs to no stack
 TIMEOUT = 100  # seconds, for each command

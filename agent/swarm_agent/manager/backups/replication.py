@@ -128,8 +128,9 @@ def needs_copy(view: Reader, state: BackupState, volume: Volume, now: str) -> bo
 
 
 def _awaits_reboot(view: Reader, state: BackupState, now: str) -> bool:
-    if state.outcomes and state.outcomes[0].action is JobAction.RESTORE:  # after a recovery, nobody expects the host
-        return False
+    has_restored_last = bool(state.restored_from) and state.last is not None and state.last.job == state.restored_from
+    if has_restored_last or (state.outcomes and state.outcomes[0].action is JobAction.RESTORE):
+        return False  # after a recovery, nobody expects the host
     nodes = [node for it in state.copies if (node := view.get(Node, it.node_id)) is not None]
     if len(_find_reachable_copies(view, state)) >= COPIES or any(map(is_drained, nodes)):
         return False

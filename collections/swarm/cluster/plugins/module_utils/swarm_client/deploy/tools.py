@@ -30,6 +30,6 @@ def prepare_tool(deployment: Deployment, short: str) -> Json:
     spec = plan.services[short].spec
     for mount in list_mounts(spec):
         if (folder := read_mount_labels(mount).get(PATH)) and not mount.get("ReadOnly") and mount["Type"] == "volume":
-            export = f"`swarm volume export {mount['Source']}` gets its files"
+            export = f"`swarm volume export {mount['Source']} FOLDER` gets its files"
             deployment.follower.tell(f"The folder {format_folder(folder)} is a volume in the cluster; {export}.")
     return {"Spec": spec, "RegistryAuth": deployment.services.choose_login(None, spec)}

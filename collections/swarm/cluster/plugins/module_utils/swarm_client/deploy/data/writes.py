@@ -45,7 +45,7 @@ def _ends_tasks(change: DeclareService) -> bool:
 
 def _warn_of_own_data(state: State, plan: Plan) -> Iterator[Finding]:
     """Name the data outside of mounts that new containers would lack. Compose drops it too."""
-    for change in (it for it in plan.services.values() if it.current is not None):
+    for change in (it for it in plan.services.values() if it.name in state.services):
         old, new = (dict(template_of(spec), Placement=None) for spec in (spec_of(change.current), change.spec))
         running = (it for it in state.list_tasks(state.services[change.name]) if it["Status"]["State"] == "running")
         if old != new and (paths := sorted({path for it in running for path in it["Status"].get("OwnData", ())})):

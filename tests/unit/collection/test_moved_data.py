@@ -5,6 +5,7 @@ import os
 import shutil
 import subprocess
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 from ansible_collections.swarm.cluster.plugins.module_utils import own_files
@@ -13,6 +14,7 @@ from ansible_collections.swarm.cluster.plugins.modules import swarm_agent
 from swarm_agent.backups import room
 from swarm_agent.identity.settings import Settings
 from swarm_agent.model.volume.volume_messages import DataOrigin, Disposal, Dispose, Own
+from swarm_agent.worker.engine_calls import Engine
 from swarm_client.api.client import Client
 from swarm_client.api.errors import ClientError
 from swarm_client.deploy.desired import Options
@@ -57,8 +59,10 @@ async def host(engine):
 @pytest.fixture
 async def door(host, tmp_path):
     node = SmallNode(settings=Settings(state_dir=tmp_path / "state"), volumes=host.local_volumes)
+    node.worker = SimpleNamespace(engine=Engine(str(host.engine.socket)))
     async with open_door(tmp_path, host.engine.socket, node) as door:
         yield door
+    await node.worker.engine.close()
 
 
 @pytest.fixture
@@ -144,7 +148,7 @@ async def test_a_full_disk_undoes_the_move_and_frees_the_room(small_disk, upgrad
     def move():
         server = ComposeHost(client, "s", NODE_ID, "first")
         steps = Move(client, desired, Options(), server, server.read_project(), Record(NODE_ID), planned.data)
-        state = replace(EMPTY, manager=NODE_ID)
+        state = replace(EMPTY, manager=NODE_ID, nodes=client.get("/nodes"))
         with (
             hold_lock(client, "s", 1, print) as lock,
             steps.replace_containers(state, planned.plan, lock, Consent(), print, []),

@@ -30,6 +30,13 @@ async def test_a_service_with_a_fixed_address_is_updated_stop_first(shop):
     assert "only one task can have the address" in await shop("scale dns=2", code=1)
 
 
+async def test_a_deployed_network_is_not_refused_for_its_size(shop):
+    write(shop, "172.30.0.0/29", dns={"image": "dns:1", "restart": "always"})
+    await shop("deploy")
+    write(shop, "172.30.0.0/29", dns={"image": "dns:1", "restart": "always", "scale": 4})
+    assert "too small" not in await shop("deploy --dry-run")
+
+
 @pytest.mark.parametrize(
     ("settings", "error"),
     [

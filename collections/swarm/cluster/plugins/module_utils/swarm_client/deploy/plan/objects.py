@@ -34,7 +34,8 @@ def plan_objects(desired: Desired, state: State, options: Options, plan: Plan) -
     """Add the objects that services refer to."""
     for key in {entry["name"]: key for key, entry in desired.networks.items() if not entry["external"]}.values():
         _plan_network(desired.networks[key], desired.places[f"networks/{key}"], desired.stack_file, state, plan)
-        plan.findings += _check_room(desired.networks[key], desired.places[f"networks/{key}"], desired)
+        if not desired.stack_file and desired.networks[key]["name"] not in state.networks:
+            plan.findings += _check_room(desired.networks[key], desired.places[f"networks/{key}"], desired)
     if not options.lenient:
         _require_externals(desired, state, plan)
     for short, given in desired.services.items():
